@@ -88,11 +88,11 @@ async def test_a_pattern_matches_no_list_of_ports(agents, rack):
 async def test_a_topology_that_names_a_node_replaces_one_with_a_pattern(rack):
     for node in MEMBERS:
         rack.write(f"bmc-{node}.fence", f"{TEST}Nodes={node}")
-    rack.write("a.topology", "Nodes=node1 node3\nDelaySec=5\nRandomizedDelaySec=0")
+    rack.write("a.topology", "Nodes=node1 node3\nDelaySec=25\nRandomizedDelaySec=0")
     rack.write("b.topology", "Nodes=node3")
     (error,) = await rack.load(topology="Nodes=*\nLevel=bmc-%n")
     first, second, third = rack.devices.nodes()
-    assert (first.delay_usec, second.delay_usec) == (5 * USEC_PER_SEC, 0)
+    assert (first.delay_usec, second.delay_usec) == (25 * USEC_PER_SEC, 0)
     assert (second.levels[0].devices, third.problem) == (("bmc-node2",), str(error))
 
 
@@ -128,6 +128,38 @@ async def test_a_delay_applies_only_to_its_node(rack, key):
     assert (await rack.switch(NODE2)).is_confirmed
     delayed.withdraw()
     assert (await delayed.result).reason == "the request was withdrawn"
+
+
+@pytest.mark.parametrize(
+    ("device", "first", "second", "refusal"),
+    [
+        ("", "", "", None),
+        ("", "DelaySec=20", "", None),
+        ("TimeoutSec=5", "DelaySec=5", "", None),
+        ("", "DelaySec=3\nRandomizedDelaySec=2", "DelaySec=25", None),
+        ("Nodes=node3", "DelaySec=1", "", None),
+        ("", "DelaySec=15", "", ("a.topology", 3, "20s")),
+        ("", "DelaySec=30", "DelaySec=30", ("a.topology", 3, "50s")),
+        ("", "DelaySec=5", "#\nDelaySec=22", ("b.topology", 4, "25s")),
+        ("", "DelaySec=20", "RandomizedDelaySec=10", ("a.topology", 3, "30s")),
+        ("", "", "RandomizedDelaySec=40", ("b.topology", 3, "20s")),
+        ("[Options]\ndelay=10", "DelaySec=20", "", ("a.topology", 3, "31s")),
+    ],
+)
+async def test_delays_that_cannot_leave_one_of_two_nodes_are_refused(
+    agents, rack, device, first, second, refusal
+):
+    agents.make(HONEST, xml=metadata().replace("community", "delay"))
+    rack.write("a.topology", f"Nodes=node1\n{first}")
+    rack.write("b.topology", f"Nodes=node2\n{second}")
+    found = await rack.load(f"{TEST}Nodes=node1 node2\n{device}")
+    assert not rack.refusal(NODE1) + rack.refusal(NODE2)  # a cluster without its devices would be worse
+    if refusal is None:
+        assert found == []
+    else:
+        (error,), (name, line, value) = found, refusal
+        assert (error.severity, error.file, error.line) == ("error", str(rack.directory / name), line)
+        assert f"DelaySec={value} " in error.hint
 
 
 async def test_a_failure_is_retried(agents, rack):

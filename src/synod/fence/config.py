@@ -164,6 +164,8 @@ class Topology:
     """The line and the device names of each level. "%n" stands for the node's name."""
     delay_usec: int = 0
     randomized_delay_usec: int = 0
+    delay_line: int = 0
+    """The line of DelaySec=, or else that of RandomizedDelaySec=."""
     error: Finding | None = None
     """Why the file is rejected. Its nodes are then not fenced, because they might need its delay."""
 
@@ -296,9 +298,10 @@ def _with_setting(topology: Topology, line: Assignment) -> Topology:
                 _device_name(name.replace("%n", "NODE"))
             return replace(topology, levels=(*topology.levels, (line.line, names)) if names else ())
         case "Topology", "DelaySec":
-            return replace(topology, delay_usec=_delay(value))
+            return replace(topology, delay_usec=_delay(value), delay_line=line.line)
         case "Topology", "RandomizedDelaySec":
-            return replace(topology, randomized_delay_usec=_delay(value))
+            number = topology.delay_line or line.line
+            return replace(topology, randomized_delay_usec=_delay(value), delay_line=number)
     hint = "[Topology] takes Nodes=, Level=, DelaySec= and RandomizedDelaySec="
     raise DeviceError(topology.path, line.line, "unknown setting", hint)
 

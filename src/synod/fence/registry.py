@@ -17,6 +17,7 @@ from synod.base.ids import NodeName, is_node_name
 from synod.config.finding import Finding, finding
 from synod.fence.config import DIRECTORY, SUFFIX, DeviceError, FenceConfig, FenceDevice, Topology
 from synod.fence.core.protocol import Device, Level, total_timeout
+from synod.fence.delays import race_errors
 from synod.fence.metadata import Metadata
 from synod.fence.reports import DeviceInfo, LevelInfo, NodeInfo
 from synod.fence.rules import Usage, judge
@@ -64,6 +65,7 @@ class FenceRegistry:
         found = [*self._config.problems, *self._config.warnings, *self._refused.values()]
         found += [one for usage in self._usages.values() for one in usage.findings]
         found += [one for plan in plans for one in plan.findings]
+        found += race_errors(self._config, [plan.info for plan in plans if plan.levels])
         return sorted(dict.fromkeys(found), key=lambda one: (one.file, one.line))
 
     def unmatched(self) -> list[Finding]:

@@ -16,7 +16,7 @@ LEVELS = """<fencing-topology><fencing-level id="two" target-pattern="1$" index=
 def test_levels_and_two_power_supplies(root: Path) -> None:
     second = primitive("b", "fence_apc", ip="c", pcmk_host_list="n1", port="7")
     found = Imported(root, cib(BMC + PDU_A + second, more=LEVELS))
-    assert found.lines("n1.topology") == ["[Topology]", "Nodes=n1", "Level=bmc", "Level=a b", "DelaySec=5s"]
+    assert found.lines("n1.topology")[1:] == ["Nodes=n1", "Level=bmc", "Level=a b", "DelaySec=1min"]
     assert found.lines("bmc.fence")[2:] == ["Action=off", "Nodes=n1", "[Options]", "ipaddr=b"]
     assert found.lines("a.fence")[2:6] == ["Action=reboot", "TimeoutSec=60", "PortMap=n1:1", "Requires=b"]
     assert found.lines("b.fence", "PortMap", "Requires") == ["PortMap=n1:7", "Requires=a"]
@@ -36,6 +36,23 @@ def test_levels_and_two_power_supplies(root: Path) -> None:
 def test_delays(root: Path, parameters: dict[str, str], lines: list[str]) -> None:
     found = Imported(root, cib(primitive("pdu", "fence_apc", ip="a", **parameters)))
     assert found.lines("n1.topology")[2:] == lines
+
+
+@pytest.mark.parametrize(
+    ("parameters", "node", "delay"),
+    [
+        ({"pcmk_delay_base": "5s"}, "n1", "20s"),
+        ({"pcmk_delay_base": "n1:1s;n2:8s", "pcmk_reboot_timeout": "6s"}, "n2", "8s"),
+        ({"pcmk_delay_max": "30"}, "n1", "30s"),
+        ({"delay": "15", "pcmk_reboot_timeout": "45s"}, "n1", "45s"),
+    ],
+)
+def test_the_delays_of_two_nodes_leave_one_survivor(
+    root: Path, parameters: dict[str, str], node: str, delay: str
+) -> None:
+    found = Imported(root, cib(primitive("pdu", "fence_apc", ip="a", pcmk_host_list="n1 n2", **parameters)))
+    assert [name.rpartition("/")[2] for name in found.files if ".topology" in name] == [f"{node}.topology"]
+    assert found.lines(f"{node}.topology")[2:] == [f"DelaySec={delay}"]
 
 
 @pytest.mark.parametrize(

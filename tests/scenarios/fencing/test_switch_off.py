@@ -5,7 +5,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import StopUnits
+from synod.engine.protocol.requests import PauseAll, StopUnits
 from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.spec import UnitSpec
 from tests.scenarios.helpers import (
@@ -108,6 +108,33 @@ def test_a_device_that_hangs_delays_no_other(owner: str) -> None:
     assert rack.switched == ["b"]
 
 
+@pytest.mark.parametrize(
+    ("names", "event", "switched"),
+    [
+        ("abc", "nothing", ["b"]),
+        ("abc", "pause", []),
+        ("abc", "return", []),
+        ("ab", "nothing", ["a"]),
+        ("ab", "return", []),
+    ],
+)
+def test_a_pause_or_a_return_ends_a_request_before_its_next_level(
+    names: str, event: str, switched: list[str]
+) -> None:
+    rack = Rack(names, fence_usec=100 * MSEC)
+    demand_devices(rack.world)
+    rack.world.run(2 * SEC)
+    rack.set_devices("falls-back")
+    rack.isolate("b")
+    rack.world.run(5 * SEC)  # the first level is at work
+    if event == "pause":
+        rack.world.synodctl("a", PauseAll(is_paused=True))
+    elif event == "return":
+        rack.world.network.heal_all()
+    rack.world.run(5 * SEC)
+    assert rack.switched == switched
+
+
 @pytest.mark.parametrize("seconds", [1, 3, 4, 7, 10, 19, 22, 30])
 @pytest.mark.parametrize(("names", "is_demanded"), [("ab", False), ("abc", False), ("abc", True)])
 def test_an_outage_that_includes_the_devices_switches_nothing_off(
@@ -170,9 +197,17 @@ def test_of_two_nodes_with_slow_devices_the_one_with_the_units_survives(protecte
     assert (rack.switched, where(rack.world, "db")) == (["a"], "b")
 
 
-@pytest.mark.parametrize(("delays", "seconds"), [({}, 20), ({"b": 8 * SEC}, 8)])
-def test_the_head_start_is_the_delay_or_the_time_limit_of_the_device(delays: dict, seconds: int) -> None:
-    rack = Rack("ab", fence_usec=100 * MSEC, fence_delays=delays)
+@pytest.mark.parametrize("delays", [{"a": SEC}, {"b": 2 * SEC}, {"a": 3 * SEC, "b": 3 * SEC}])
+def test_a_delay_that_is_shorter_than_the_devices_still_leaves_a_survivor(delays: dict) -> None:
+    rack = Rack("ab", fence_usec=6 * SEC, fence_delays=delays)
+    rack.isolate("b")
+    rack.world.run(60 * SEC)
+    assert (rack.switched, where(rack.world, "db")) == (["a"], "b")
+
+
+@pytest.mark.parametrize(("delay", "limit", "seconds"), [(0, 20, 20), (0, 4, 4), (8, 4, 8), (8, 20, 20)])
+def test_the_head_start_is_the_longer_of_delay_and_time_limit(delay: int, limit: int, seconds: int) -> None:
+    rack = Rack("ab", fence_usec=100 * MSEC, fence_delays={"b": delay * SEC}, fence_timeout_usec=limit * SEC)
     rack.set_devices("hangs", "b")
     rack.isolate("b")
     rack.world.run(seconds * SEC)
@@ -187,7 +222,7 @@ def test_a_partner_that_has_no_power_gets_no_head_start() -> None:
 
 
 def test_the_head_start_follows_the_wait_for_a_node_that_answers_probes() -> None:
-    rack = Rack("ab", fence_usec=3 * SEC, fence_delays={"b": 5 * SEC})
+    rack = Rack("ab", fence_usec=3 * SEC, fence_timeout_usec=5 * SEC)
     rack.world.network.reset_chance = 1.0
     rack.world.network.dial_usec = 3600 * SEC
     rack.world.run(60 * SEC)

@@ -28,7 +28,7 @@ def formed(
     for machine in world.machines.values():
         machine.switch_off = reboot
         machine.devices = {name: "works" for name in world.machines if has_devices and name != machine.name}
-        machine.fence_delays = dict.fromkeys(machine.devices, 3 * SEC)
+        machine.fence_timeout_usec = 3 * SEC
     world.form()
     world.run(len(nodes) * SEC // 2)  # until the voters are chosen
     set_property(world, "VoterReplaceSec", "2s")

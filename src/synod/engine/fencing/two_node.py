@@ -37,9 +37,9 @@ ACTIVE_STATES: Final = (NodeState.ONLINE, NodeState.LOST)
 
 
 def head_start(favoured: NodeRow, other: NodeRow) -> Usec:
-    """Return the longer DelaySec= of the two voters; by default the favoured one's TimeoutSec=."""
-    delay = max(favoured.fence_delay(other.name), other.fence_delay(favoured.name))
-    return Usec(delay or favoured.fence_timeout_usec)
+    """Return the time limit of the favoured voter's devices, or either's DelaySec= if that is longer."""
+    delays = favoured.fence_delay(other.name), other.fence_delay(favoured.name)
+    return Usec(max(favoured.fence_timeout_usec, *delays))
 
 
 def wait_for_partner(state: ClusterState, me: NodeName, partner: NodeName) -> Usec:

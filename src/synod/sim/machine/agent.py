@@ -27,7 +27,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.gossip import events as gossip
 from synod.log.protocol.effects import Ask, CancelRequests, Persist
-from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
+from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
 from synod.sim.clock import Alarm, Rng, Timekeeper
@@ -43,6 +43,8 @@ from synod.sim.machine.watchdog import Watchdog
 
 FENCE_USEC: Final = 1500 * USEC_PER_MSEC
 """The longest time that a fence device takes to switch."""
+FIRST_LEVEL_USEC: Final = 5000 * USEC_PER_MSEC
+"""The time after which the first level of a device that falls back has failed to switch."""
 QUERY_USEC: Final = 200 * USEC_PER_MSEC
 """The longest time that it takes to answer a query."""
 
@@ -109,6 +111,7 @@ class Machine(Protocol):
     has_power: Callable[[NodeName], bool]
     read_timer: Callable[[UnitName], events.TimerRead]
     fence_usec: int
+    fence_timeout_usec: int
     fence_delays: dict[NodeName, int]
     incarnation: str
     is_reexecuting: bool
@@ -145,6 +148,7 @@ class Agent:
         self._encoded: tuple[object, bytes] = None, b""
         """The last message and its bytes, because a parent sends the same message to many children."""
         self._clients: dict[int, Replied] = {}
+        self._withdrawn: dict[int, None] = {}
         self._waiters: dict[int, Waiter] = {}
         self._client = self._stop_client = 0
         self.stop_extended_until = 0
@@ -176,7 +180,7 @@ class Agent:
     def start(self) -> None:
         """Start the agent: listen on the network, start the log and gossip, and read the units."""
         self._network.attach(self.machine.name, self)
-        timeout = Usec(max(FENCE_TIMEOUT_USEC, self.machine.fence_usec))
+        timeout = Usec(max(self.machine.fence_timeout_usec, self.machine.fence_usec))
         targets, delays = tuple(self.machine.devices), tuple(self.machine.fence_delays.items())
         self.step(events.DevicesLoaded(targets=targets, timeout_usec=timeout, delays=delays))
         self.step(events.HardwareWatchdogRead(timeout_usec=self.machine.hardware_watchdog_usec))
@@ -431,8 +435,8 @@ class Agent:
                 machine.ticket_watchdog.set_deadline(until)
             case effects.Fence(order=order, target=target, action=action):
                 self._fence(order, target, action)
-            case effects.WithdrawFence():
-                pass  # a simulated device has a single level, and a fence agent is never interrupted
+            case effects.WithdrawFence(order=order):
+                self._withdrawn[order] = None
             case effects.WriteIncarnation(boot=boot):
                 machine.incarnation = boot
             case effects.Reply() | effects.ShowStatus() | effects.Extend():
@@ -468,7 +472,7 @@ class Agent:
     def _fence(self, order: int, target: NodeName, action: str) -> None:
         """Use the fence device for a target, if there is one. The device acts even if the agent dies."""
         machine, is_query = self.machine, action in (effects.QUERY_POWER, effects.QUERY_DEVICE)
-        behaviour, until = machine.devices.get(target, "fails"), self._clock.now + FENCE_TIMEOUT_USEC
+        behaviour, until = machine.devices.get(target, "fails"), self._clock.now + machine.fence_timeout_usec
 
         def report() -> None:
             is_off = works = behaviour == "works"
@@ -483,10 +487,14 @@ class Agent:
                     events.FenceReported(order=order, is_confirmed=is_off, is_unknown=is_unknown, text=text)
                 )
 
-        def connect() -> None:
+        def connect(is_last_level: bool = is_query) -> None:
             nonlocal behaviour
             behaviour = machine.devices.get(target, "fails")
-            if behaviour == "unreachable" and self._clock.now < until:
+            if behaviour == "falls-back" and is_last_level:
+                behaviour = "works" if self.is_alive and order not in self._withdrawn else "fails"
+            if behaviour == "falls-back":
+                self._clock.after(FIRST_LEVEL_USEC, lambda: connect(is_last_level=True))
+            elif behaviour == "unreachable" and self._clock.now < until:
                 self._clock.after(QUERY_USEC, connect)
             elif behaviour != "hangs":
                 longest = QUERY_USEC if is_query else FENCE_USEC

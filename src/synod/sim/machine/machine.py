@@ -18,7 +18,7 @@ from synod.log.protocol.effects import Ask, CancelRequests
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
 from synod.log.raft.machine import Raft
-from synod.model.commands import Origin, RequestedRole
+from synod.model.commands import FENCE_TIMEOUT_USEC, Origin, RequestedRole
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.clock import Clock, DriftingClock, Rng, Timekeeper
@@ -130,14 +130,17 @@ class Machine:
         self.is_forged = False
         """Whether a test forges the agent's files. The checkers then ignore this machine's processes."""
         self.devices: dict[NodeName, str] = {}
-        """The fence devices that this machine can use: each works, fails, hangs or is unreachable.
+        """How each fence device of this machine behaves: works, fails, hangs, unreachable or falls-back.
 
-        A fence agent keeps trying to reach an unreachable device, until its timeout.
+        A fence agent keeps trying to reach an unreachable device, until its timeout. A device that falls
+        back has two levels: the first fails, and the second switches unless the request was withdrawn.
         """
         self.fence_delays: dict[NodeName, int] = {}
         """DelaySec= for the targets that have one, in microseconds."""
         self.fence_usec = 0
         """The time that these devices take to switch; 0 for a random time."""
+        self.fence_timeout_usec: int = FENCE_TIMEOUT_USEC
+        """Their TimeoutSec=, in microseconds."""
         self.switch_off: Callable[[NodeName, str], None] = lambda _, __: None
         """Powers off the target of a working fence device."""
         self.has_power: Callable[[NodeName], bool] = lambda _: True

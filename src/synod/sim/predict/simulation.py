@@ -146,7 +146,7 @@ class Simulation:
         machine.leases = (node.lease_usec,)
         machine.hardware_watchdog_usec = Usec(node.hardware_watchdog_usec)
         machine.devices, machine.fence_usec = dict.fromkeys(node.fences, "works"), model.fence_usec
-        machine.fence_delays = dict(node.fence_delays)
+        machine.fence_delays, machine.fence_timeout_usec = dict(node.fence_delays), node.fence_timeout_usec
         machine.has_power = lambda target: self.world[target].is_on
         machine.switch_off = lambda target, _: self.world[target].power_cut()
         specs = model.state.specs

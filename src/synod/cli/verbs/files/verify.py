@@ -46,8 +46,9 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     root = paths.root
     units = [path for path in files if path.suffix not in SUFFIXES]
     node = NodeName(load_host(root).host_name.partition(".")[0].lower())
-    installed = load_fence(root)
-    registry = _judged(installed, node)
+    installed, members = load_fence(root), _members(paths)
+    known = [node, *map(NodeName, members)]
+    registry = _judged(installed, known)
     findings: list[Finding] = []
     if units or not files:
         machine = virtualization() if root == Path("/") else ""
@@ -63,11 +64,11 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
             needs_watchdog=needs_watchdog,
             stop_usec=stop_usec,
             extra_check=MetadataCheck(paths),
-            members=_members(paths),
+            members=members,
             programs=root,
         )
     if files:
-        registry = _judged(read_devices(path for path in files if path.suffix in SUFFIXES), node)
+        registry = _judged(read_devices(path for path in files if path.suffix in SUFFIXES), known)
     findings += registry.findings()
     if session.output.is_json:
         session.output.data([asdict(found) for found in findings])
@@ -100,10 +101,10 @@ def _accepts_leases(paths: Paths) -> bool:
     return status["properties"].get(FENCE_PROOF) == "any" and len(status["voters"]) != PAIR
 
 
-def _judged(config: FenceConfig, node: NodeName) -> FenceRegistry:
-    """Judge the files as the daemon does, but without the credentials and the other members."""
+def _judged(config: FenceConfig, nodes: Sequence[NodeName]) -> FenceRegistry:
+    """Judge the files as the daemon does, but without the credentials."""
     metadata = asyncio.run(Catalog().read_all(device.agent for device in config.devices))
-    return FenceRegistry(config, metadata, [node])
+    return FenceRegistry(config, metadata, nodes)
 
 
 def _needs_watchdog(installed: FenceConfig, info: NodeInfo) -> bool:

@@ -61,6 +61,7 @@ class _Device:
     options: Mapping[str, str]
     delays: Mapping[str, tuple[int, int]]
     """The name of a node in Synod -> the fixed and the longest delay of its fencing, in milliseconds."""
+    timeout_usec: int = 0
 
     def text(self, nodes: Sequence[str], requires: Sequence[str] = ()) -> str:
         """Return the device's file for some of its nodes."""
@@ -137,7 +138,7 @@ def _read(loaded: Loaded, one: Configured, machine: Machine, nodes: Nodes, resul
     unmapped = replace(device, ports={node: node for node in ports})
     if not _judge(unmapped, metadata).node_option:  # the agent controls a single machine
         device = unmapped
-    _judge(device, metadata)
+    device = replace(device, timeout_usec=_judge(device, metadata).timeout_usec)
     result.tick(*one.operations)
     if agent in (SBD, SCSI):
         result.tick(*(pair for pair in one.element.walk() if pair.get("name") in ("provides", "sbd_device")))
@@ -252,6 +253,26 @@ def _matches(pattern: str | None, host: str) -> bool:
         return True
 
 
+def _spans(devices: Mapping[str, _Device], levels: Mapping[str, list[_Level]]) -> dict[str, dict[str, int]]:
+    """Return the delays of each node, in microseconds by key.
+
+    Of two nodes, only one gets a delay, which is long enough to leave a survivor (fence/delays.py).
+    """
+    used = {
+        node: [devices[name] for level in ones for name in level] for node, ones in levels.items() if ones
+    }
+    delays = {node: max(device.delays[node] for device in ones) for node, ones in used.items()}
+    spans = {
+        node: {"DelaySec": fixed * USEC_PER_MSEC, "RandomizedDelaySec": (longest - fixed) * USEC_PER_MSEC}
+        for node, (fixed, longest) in delays.items()
+    }
+    match sorted(delays, key=delays.__getitem__, reverse=True):
+        case [first, second] if any(delays[first]):
+            limit = sum(device.timeout_usec for device in used[second])
+            return {first: {"DelaySec": max(sum(spans[first].values()), limit)}}
+    return spans
+
+
 def _write(devices: Mapping[str, _Device], levels: Mapping[str, list[_Level]], result: Translation) -> None:
     """Add the files. Requires= applies to a whole file, so a device has a file for each set of partners."""
     stems: dict[tuple[_Level, str], str] = {}
@@ -264,15 +285,12 @@ def _write(devices: Mapping[str, _Device], levels: Mapping[str, list[_Level]], r
         nodes = [node for node, ones in levels.items() if level in ones]
         partners = [stems[level, other] for other in level if other != name]
         result.add_private(f"{DIRECTORY}/{stem}{SUFFIX}", devices[name].text(nodes, partners))
+    spans = _spans(devices, levels)
     for node, ones in levels.items():
         lines = [
             f"Level={' '.join(stems[level, name] for name in level)}" for level in ones if len(ones) > 1
         ]
-        fixed, longest = max(
-            (devices[name].delays[node] for level in ones for name in level), default=(0, 0)
-        )
-        spans = {"DelaySec": fixed, "RandomizedDelaySec": longest - fixed}
-        lines += [f"{key}={format_span(Usec(msec * USEC_PER_MSEC))}" for key, msec in spans.items() if msec]
+        lines += [f"{key}={format_span(Usec(usec))}" for key, usec in spans.get(node, {}).items() if usec]
         if lines:
             text = file_text(["[Topology]", f"Nodes={node}", *lines])
             result.files[f"{DIRECTORY}/{node}{TOPOLOGY_SUFFIX}"] = text
