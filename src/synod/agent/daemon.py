@@ -41,7 +41,7 @@ from synod.agent.member.enrollment import (
 from synod.agent.member.log_backend import PLACES, contradiction, open_log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Membership, MembershipFiles
-from synod.agent.member.runtime import RunningMember, as_error
+from synod.agent.member.runtime import GUARD_SEC, RunningMember, as_error
 from synod.agent.recovery.generation import complete_generation
 from synod.agent.recovery.verbs import Recovery
 from synod.api.replies import Founded, Joined
@@ -63,6 +63,7 @@ from synod.config.schema import EMBEDDED
 from synod.engine.fencing.lease import PING_USEC
 from synod.engine.protocol.events import BootOver, Event, PersistFailed, ShutdownBegun
 from synod.engine.protocol.requests import InitRequest, KeepToken
+from synod.engine.status import pairs
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
 from synod.host.notify import Notifier
@@ -79,6 +80,8 @@ from synod.net.tokens import LIFETIME_USEC, hash_secret, new_token, parse_token
 
 PORT_DEFAULT: Final = 8470
 """The default port, which the printed join command omits."""
+DEVICE_CHECKS_SEC: Final = 10.0
+"""How long ``join`` waits for both nodes of a pair to check their fence devices."""
 CATCH_UP_SEC: Final = 10.0
 """How long a join waits for the log, which the next command will need. Enough for several elections."""
 RETRY_SEC: Final = 1.0
@@ -458,7 +461,18 @@ class Daemon:
             await self._unit_monitor.manager.daemon_reload()
             has_log = await self.require_member().catch_up(CATCH_UP_SEC)
             note = note_of_join(membership) if has_log else UNHEARD_NOTE
-            return {"cluster": membership.cluster, "already": False, "note": note}
+            row = await self._row_of_pair() if has_log else []
+            return {"cluster": membership.cluster, "already": False, "note": note, "row": row}
+
+    async def _row_of_pair(self) -> list[str]:
+        """Describe the row of synod-quorum(7) that applies. Installed devices get time for their checks."""
+        node = self.require_member().node
+        for _ in range(int(DEVICE_CHECKS_SEC / GUARD_SEC)):
+            if pairs.setup_of(node.state) is not pairs.PLAIN or not self._paths.fence_configured.exists():
+                break
+            await asyncio.sleep(GUARD_SEC)
+        setup = pairs.setup_of(node.state)
+        return pairs.describe(setup) if setup else []
 
     def _check_same_cluster(self, token: str) -> None:
         from_here = fingerprint(load_identity(self.files.keys).authority_pem)

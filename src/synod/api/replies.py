@@ -495,6 +495,8 @@ class Joined(TypedDict):
     already: bool
     note: NotRequired[str]
     """Absent if the node was a member already."""
+    row: NotRequired[list[str]]
+    """The lines that describe the cluster's row in synod-quorum(7); empty if the table has none for it."""
 
 
 class TokenInfo(TypedDict):

@@ -26,10 +26,10 @@ def trio(module_lab: Cluster) -> Iterator[Cluster]:
     set_lease(cluster)
     first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
     assert first.returncode == 0
-    assert "Failover needs three nodes, of which one may be a witness (--role witness)" in first.stderr
+    assert "needs three nodes, of which one may be a witness (--role witness)" in first.stderr
     second = cluster.run("node2", *first.stdout.split())
     assert second.returncode == 0
-    assert "Two nodes alone do not provide failover" in second.stderr
+    assert "The row 'two machines' in synod-quorum(7) applies" in second.stderr
     cluster.settle()
     yield cluster
     for unit in ("db", "web"):

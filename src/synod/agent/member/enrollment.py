@@ -56,20 +56,14 @@ _ROLES: Final = {
     "witness": RequestedRole.WITNESS,
 }
 FOUNDER_NOTE: Final = (
-    "Failover needs three nodes, of which one may be a witness (--role witness), or two nodes with fence "
-    "devices for each other. Two nodes alone cannot distinguish a lost node from a broken link."
+    "Failover without an administrator needs three nodes, of which one may be a witness (--role witness), "
+    "or two nodes with fence devices for each other; see synod-quorum(7)."
 )
 WITNESS_NOTE: Final = "This witness gets a vote as soon as the cluster has two other nodes."
 WITNESS_VOTE_NOTE: Final = (
     "A witness votes only if that makes the number of voters odd, so this join may give or take its vote. "
     "See the voters with: synodctl status"
 )
-PAIR_NOTE: Final = (
-    "Two nodes alone do not provide failover: only one of them votes, and if that node fails, the other "
-    "cannot take over its units. To tolerate the loss of either node, add a third node or a witness "
-    "(--role witness), or give each node a fence device for the other (synod.fence(5))."
-)
-"""Two nodes cannot take over from each other without a witness or a device (docs/safety.md, 7.4)."""
 UNHEARD_NOTE: Final = (
     "This node has not received the cluster's log yet, and starts no annotated unit until then. "
     "Check that the other nodes can reach its port, and run: synodctl status"
@@ -351,9 +345,9 @@ def _wire(member: Member) -> WireMember:
 def note_of_join(membership: Membership) -> str:
     """Return the note for a node that has just joined. Most clusters have none."""
     has_witness = any(member.role is RequestedRole.WITNESS for member in membership.members)
-    if len(membership.members) != PAIR:
-        return WITNESS_VOTE_NOTE if has_witness and len(membership.members) > PAIR + 1 else ""
-    return WITNESS_NOTE if has_witness else PAIR_NOTE
+    if not has_witness or len(membership.members) == PAIR + 1:
+        return ""
+    return WITNESS_NOTE if len(membership.members) == PAIR else WITNESS_VOTE_NOTE
 
 
 def own_name() -> NodeName:

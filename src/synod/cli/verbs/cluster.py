@@ -164,6 +164,8 @@ def join(
     )
     if "note" in data:
         session.output.note(data["note"])
+    for line in data.get("row", ()):
+        session.output.note(line)
 
 
 @click.command()

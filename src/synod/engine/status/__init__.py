@@ -6,6 +6,7 @@
 - failover: why a running unit could not fail over.
 - copies: the warnings about stale data and replicated devices.
 - quorum: the votes, and the losses that the quorum survives.
+- pairs: what each fault does to a cluster of two machines.
 - tiers: parents and children.
 - measurements: the data that only the metrics need.
 - event_history: keeps the events that model/events derives from the applied entries, for synod-events(7).
