@@ -260,6 +260,12 @@ faults-storage: containers host deb ## inject 56 faults under iSCSI, NFS and DRB
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.storage --recipes "$(RECIPES)" --kinds "$(KINDS)" --without "$(WITHOUT)" \
 		$(if $(TRIALS),--trials $(TRIALS)) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-storage
 
+# make faults-pair ROWS=devices,witness KINDS=power,split selects rows and columns of the table in synod-quorum(7).
+ROWS :=
+.PHONY: faults-pair
+faults-pair: containers host deb ## play the table of synod-quorum(7): each fault on each of two machines (11 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.pair --rows "$(ROWS)" --kinds "$(KINDS)" --release $(RELEASE) \
+		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-pair
 
 LOG_FAULTS := 85
 faults-log: host ## inject LOG_FAULTS=85 faults into the log alone, built-in and etcd, and check the clients' histories (16 minutes)
