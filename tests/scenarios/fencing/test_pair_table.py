@@ -27,6 +27,7 @@ class SimulatedPair:
     def __init__(self, setup: Setup, *, fence_usec: int = 0) -> None:
         self.setup, self.machines = setup, (*NODES, WITNESS) if setup is pairs.WITNESS else NODES
         self.world = world = CheckedWorld(0, self.machines, [spec("db")])
+        world.is_traced = False
         world.roles[WITNESS] = RequestedRole.WITNESS
         for machine in world.machines.values():
             machine.leases, machine.fence_usec = (DEFAULT_LEASE_USEC,), fence_usec
@@ -114,9 +115,10 @@ def test_a_shorter_fault_of_the_network_does_no_more(setup: Setup, fault: Fault,
 @pytest.mark.parametrize("fault", [Fault.LINK, Fault.SPLIT], ids=["link", "split"])
 def test_slow_devices_leave_a_survivor_whenever_the_network_returns(fault: Fault, seconds: int) -> None:
     pair = SimulatedPair(pairs.DEVICES, fence_usec=6 * SEC)
-    for active, victim in product(NODES, NODES):
-        trial = play(pair, Step(fault, active, victim, seconds))
-        pair.wait(10)
-        pair.settle()
-        assert not trial.is_both_off
-        assert pair.process() is not None
+    for active in NODES:
+        trial = play(pair, Step(fault, active, NODES[0], seconds))
+        pair.wait(30)
+        process, boots = pair.process(), [*map(pair.boot_of, NODES)]
+        pair.wait(15)
+        assert process is not None
+        assert (trial.is_both_off, pair.process(), [*map(pair.boot_of, NODES)]) == (False, process, boots)

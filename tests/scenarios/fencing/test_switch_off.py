@@ -215,6 +215,26 @@ def test_the_head_start_is_the_longer_of_delay_and_time_limit(delay: int, limit:
     rack.await_takeover(5 * SEC)
 
 
+@pytest.mark.parametrize("boot_sec", [5, 8])
+@pytest.mark.parametrize("victim", "ab")
+def test_a_node_that_boots_faster_than_its_device_switches_is_not_rebooted_for_ever(
+    victim: str, boot_sec: int
+) -> None:
+    rack = Rack("ab", fence_usec=6 * SEC)
+
+    def reboot(name: NodeName, _: str = "") -> None:
+        rack.switched.append(name)
+        rack.world[name].power_cut()
+        rack.world[name].power_on_later(boot_sec * SEC)
+
+    for machine in rack.world.machines.values():
+        machine.switch_off = reboot
+    rack.world[victim].power_cut()
+    rack.world[victim].power_on_later(boot_sec * SEC)
+    rack.world.run(60 * SEC)
+    assert (rack.switched, len(where(rack.world, "db"))) == ([victim], 1)
+
+
 def test_a_partner_that_has_no_power_gets_no_head_start() -> None:
     rack = Rack("ab", fence_usec=100 * MSEC)
     rack.world["b"].power_cut()

@@ -110,8 +110,9 @@ class _Player:
             if machine not in self._boots:
                 self._power_on(machine)
         pair.settle()
-        pair.wait(START_SEC, pair.process)
         pair.wait(LATE_SEC)
+        pair.settle()  # a device that has begun to switch does so even if the network is back
+        pair.wait(START_SEC, pair.process)
         trial.after = self._look()
 
     def _links(self) -> list[tuple[str, str]]:

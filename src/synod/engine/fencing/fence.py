@@ -89,6 +89,16 @@ class _Attempt:
     """The reason given in the last alarm."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Overtaken:
+    """A request for the incarnation ``boot`` that was still open when the node connected again."""
+
+    order: OpenOrder
+    boot: str
+    absence: Usec
+    """For how long the node had been missing."""
+
+
 @dataclass(frozen=True, slots=True)
 class _Running:
     """A request that this node executes for ``peer``. ``pause_index`` is that of its arrival."""
@@ -118,6 +128,8 @@ class Fencing:
         """The nodes that manual.py is fencing, each with the receiver of the results."""
         self._polls: dict[NodeName, _Attempt] = {}
         """The queries of the power of unmanaged nodes."""
+        self.overtaken: dict[NodeName, Overtaken] = {}
+        """The last such request for each node, unless it has failed."""
         self._count = 0
 
     @property
@@ -250,10 +262,11 @@ class Fencing:
         else:
             attempt.order = sent
         order = FenceOrder(order=sent.number, target=row.name, boot=row.boot)
+        kept = self.overtaken[row.name].order.number if row.name in self.overtaken else None
         self._unanswered = {
             old: receiver
             for old, receiver in self._unanswered.items()
-            if old.target != row.name or old.boot == row.boot
+            if old.target != row.name or old.boot == row.boot or old.order == kept
         } | {order: (fencer, action)}
         order = replace(order, is_manual=is_manual, action=action)
         if fencer == self._view.me:
@@ -311,6 +324,7 @@ class Fencing:
             return
         if message.is_confirmed and row is not None and row.boot == message.boot:
             self.proved_by_device(row, message.text)
+        self._note_late_result(message)
         if (poll := self._polls.get(name)) and poll.order and poll.order.number == message.order:
             poll.next_at = Usec(self._view.now + RETRY_USEC)
         if attempt.order is not None and attempt.order.number == message.order:
@@ -321,6 +335,15 @@ class Fencing:
                 self._request_failed(name, attempt, peer, message.text)
         if name in self._manual:
             self._manual[name](peer, message)
+
+    def _note_late_result(self, message: FenceDone) -> None:
+        """End the time in which an overtaken request explains the loss of its node."""
+        late = self.overtaken.get(message.target)
+        if late is not None and late.order.number == message.order:
+            del self.overtaken[message.target]
+            if message.is_confirmed:
+                order = replace(late.order, until=Usec(self._view.now + REPLY_USEC))
+                self.overtaken[message.target] = replace(late, order=order)
 
     def _answered(self, attempt: _Attempt, fencer: NodeName, message: FenceDone) -> None:
         """Record the result of a query. Even "off" is followed by a request, which powers the node on."""
@@ -357,7 +380,10 @@ class Fencing:
 
     def forget(self, name: NodeName) -> None:
         """Stop fencing a node that has connected again."""
-        self._attempts.pop(name, None)
+        attempt, row = self._attempts.pop(name, _Attempt()), self._view.state.nodes.get(name)
+        if attempt.order is not None and attempt.asked_since is not None and row is not None:
+            absence = Usec(self._view.now - attempt.asked_since)
+            self.overtaken[name] = Overtaken(order=attempt.order, boot=row.boot, absence=absence)
         self._polls.pop(name, None)
         self._proved_off.pop(name, None)
 

@@ -10,6 +10,7 @@ The cluster is paused, or the node is back.                           SPARE
 Nothing waits for the proof that the node is off.                     SPARE
 The node has not had the waits that precede a loss.                   QUERY
 No device has answered a query since the node's stream ended.         DUE
+A request for an earlier boot has hit the node, which boots again.    DUE
 The device reports the node as off.                                   SWITCH_OFF
 The device has just returned, and the node may be reconnecting.       DUE
 The other of two voters has the head start (two_node.py).             DUE
@@ -75,7 +76,7 @@ class SwitchOff:
             if not self._view.is_in_contact(name) and name != self._view.me:
                 moments += self._detector.deadlines(name)
             if (answer := self._fencing.answer(name)) is not None:
-                moments.append(self._not_before(name, answer))
+                moments += [self._not_before(name, answer), self._rebooted_by(name, answer)]
         return min((moment for moment in moments if moment > self._view.now), default=None)
 
     def reconcile(self) -> None:
@@ -109,9 +110,10 @@ class SwitchOff:
         if not self._has_failed(row, is_partner=is_partner):
             return Verdict.QUERY
         answer = self._fencing.answer(name)
-        if answer is None or (not answer.is_off and view.now < self._not_before(name, answer)):
+        if answer is None or view.now < self._rebooted_by(name, answer):
             return Verdict.DUE
-        return Verdict.SWITCH_OFF
+        is_waiting = not answer.is_off and view.now < self._not_before(name, answer)
+        return Verdict.DUE if is_waiting else Verdict.SWITCH_OFF
 
     def _needs_proof(self, row: NodeRow) -> bool:
         """Whether the leader waits for a device's proof, or will if the node is declared lost.
@@ -132,6 +134,17 @@ class SwitchOff:
         if row.has_copy or (row.is_hung and row.state is NodeState.LOST):
             return True
         return row.state is not NodeState.ONLINE and self._detector.is_gone(row.name)
+
+    def _rebooted_by(self, name: NodeName, answer: DeviceAnswer) -> Usec:
+        """Return when a node is back that a request for its previous boot may have hit; otherwise 0.
+
+        Such a node boots faster than its device switches. Each further request would hit its next boot.
+        """
+        late, row = self._fencing.overtaken.get(name), self._view.state.nodes.get(name)
+        if late is None or row is None or late.order.until < answer.at - answer.took:
+            return Usec(0)
+        has_booted = row.boot != late.boot or row.newcomer is not None
+        return Usec(answer.at + min(late.absence + RESET_USEC, COLD_START_USEC) if has_booted else 0)
 
     def _not_before(self, name: NodeName, answer: DeviceAnswer) -> Usec:
         """Return the time until which a node that has power is spared.
