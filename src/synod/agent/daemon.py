@@ -467,6 +467,8 @@ class Daemon:
     async def _row_of_pair(self) -> list[str]:
         """Describe the row of synod-quorum(7) that applies. Installed devices get time for their checks."""
         node = self.require_member().node
+        if not node.log_core.voters:
+            return []  # the quorum is that of etcd
         for _ in range(int(DEVICE_CHECKS_SEC / GUARD_SEC)):
             if pairs.setup_of(node.state) is not pairs.PLAIN or not self._paths.fence_configured.exists():
                 break

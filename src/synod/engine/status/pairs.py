@@ -66,8 +66,8 @@ def setup_of(state: ClusterState) -> Setup | None:
     workers = [row for row in members if row.role is not RequestedRole.WITNESS]
     if len(workers) != PAIR or len(members) > PAIR + 1:
         return None
-    if any(row.role is RequestedRole.SATELLITE for row in workers):
-        return None  # it never votes, so it cannot continue alone
+    if not all(row.voting_role.may_administer for row in workers):
+        return None  # a satellite never votes, so it cannot continue alone
     if len(members) > PAIR:
         return WITNESS
     return DEVICES if can_fence_each_other(workers) else PLAIN
