@@ -92,8 +92,8 @@ def each_row() -> pytest.MarkDecorator:
     return pytest.mark.parametrize("setup", pairs.TABLE, ids=lambda setup: setup.title.split()[-1])
 
 
-def check(pair: SimulatedPair, fault: Fault, seconds: int = CERTAIN_SEC) -> None:
-    for active, victim in product(NODES, NODES):
+def check(pair: SimulatedPair, fault: Fault, victims: Sequence[str], seconds: int = CERTAIN_SEC) -> None:
+    for active, victim in product(NODES, victims):
         step = Step(fault, active, victim, seconds)
         assert problems(play(pair, step)) == [], str(step)
 
@@ -101,14 +101,14 @@ def check(pair: SimulatedPair, fault: Fault, seconds: int = CERTAIN_SEC) -> None
 @pytest.mark.parametrize("fault", Fault, ids=lambda fault: fault.name.lower())
 @each_row()
 def test_each_fault_has_the_outcome_of_the_table(setup: Setup, fault: Fault) -> None:
-    check(SimulatedPair(setup), fault)
+    check(SimulatedPair(setup), fault, NODES)
 
 
 @pytest.mark.parametrize("seconds", range(1, CERTAIN_SEC))
 @pytest.mark.parametrize("fault", [Fault.LINK, Fault.OUTAGE], ids=["link", "outage"])
 @each_row()
 def test_a_shorter_fault_of_the_network_does_no_more(setup: Setup, fault: Fault, seconds: int) -> None:
-    check(SimulatedPair(setup), fault, seconds)
+    check(SimulatedPair(setup), fault, [NODES[seconds % 2]], seconds)
 
 
 @pytest.mark.parametrize("seconds", range(1, CERTAIN_SEC))

@@ -48,15 +48,13 @@ class Setup:
 
 
 def _setup(title: str, cells: str) -> Setup:
+    """Return a row; ``cells`` names the outcomes in the order of Fault."""
     return Setup(title, {fault: Outcome[cell] for fault, cell in zip(Fault, cells.split(), strict=True)})
 
 
-# fmt: off
-#                                        POWER   LINK  SPLIT  OUTAGE  REBOOT  BLACKOUT
-PLAIN: Final =   _setup("two machines",   "MANUAL KEEP  KEEP   KEEP    MOVE    WAIT")
-DEVICES: Final = _setup("with devices",   "MOVE   MOVE  FENCE  KEEP    MOVE    WAIT")
-WITNESS: Final = _setup("with a witness", "MOVE   MOVE  KEEP   STOP    MOVE    START")
-# fmt: on
+PLAIN: Final = _setup("two machines", "MANUAL KEEP KEEP KEEP MOVE WAIT")
+DEVICES: Final = _setup("with devices", "MOVE MOVE FENCE KEEP MOVE WAIT")
+WITNESS: Final = _setup("with a witness", "MOVE MOVE KEEP STOP MOVE START")
 TABLE: Final = (PLAIN, DEVICES, WITNESS)
 
 
