@@ -10,7 +10,7 @@ from itertools import combinations
 from typing import Final, NamedTuple, Protocol
 
 from faults.pair.verdict import NODES, Change, Step, Trial, other
-from synod.base.errors import SynodError
+from synod.base.errors import SynodError, TimedOutError
 from synod.engine.status.pairs import Fault, Setup
 
 OUTSIDE: Final = "outside"
@@ -21,6 +21,7 @@ START_SEC: Final = 15
 """The further wait for a unit that is down."""
 LATE_SEC: Final = 4
 """The wait for late effects after all nodes are back."""
+_REBOOTS_MAX: Final = 2
 
 
 class Process(NamedTuple):
@@ -109,11 +110,24 @@ class _Player:
         for machine in pair.machines:
             if machine not in self._boots:
                 self._power_on(machine)
-        pair.settle()
-        pair.wait(LATE_SEC)
-        pair.settle()  # a device that has begun to switch does so even if the network is back
+        self._await_rest()
         pair.wait(START_SEC, pair.process)
         trial.after = self._look()
+
+    def _await_rest(self) -> None:
+        """Wait until the cluster has been complete for LATE_SEC.
+
+        A device that has begun to switch does so even if its node is back. The next request may then hit
+        the next boot, but no further one may (docs/safety.md, 3.18).
+        """
+        pair = self._pair
+        for _ in range(_REBOOTS_MAX + 1):
+            pair.settle()
+            boots = [*map(pair.boot_of, pair.machines)]
+            pair.wait(LATE_SEC)
+            if boots == [*map(pair.boot_of, pair.machines)]:
+                return
+        raise TimedOutError("a machine is rebooted again and again")
 
     def _links(self) -> list[tuple[str, str]]:
         if self._step.fault is Fault.SPLIT:
