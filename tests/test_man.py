@@ -267,7 +267,7 @@ def test_every_key_is_described_and_every_described_key_exists() -> None:
     for text in found.values():
         assert re.search(r"\bTakes?\b", text)
         assert re.search(r"\bDefaults?\b", text)
-        assert "Added in version 0.1." in text
+        assert re.search(r"Added in version 0\.[12]\.", text)
 
 
 def test_keys_that_are_not_carried_are_not_described_as_keys() -> None:

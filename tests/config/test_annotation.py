@@ -182,6 +182,13 @@ def test_all_keys():
     )
 
 
+def test_a_floating_unit_has_no_grants_and_takes_no_default_that_could_keep_it_down():
+    host = Host(defaults={"failure_limit": 0, "stops_without_quorum": True, "fails_back": True})
+    floating = UnitSpec(unit="web.service", instances=None, is_floating=True, fails_back=True)
+    assert spec("Instances=1", "AllowOverlap=yes", host=host) == floating
+    assert spec("AllowOverlap=yes", "AllowOverlap=no") == UnitSpec(unit="web.service")
+
+
 def test_of_two_preferences_for_the_same_the_later_one_counts():
     found = spec("Prefer=a:1 b:2 r>=1:5", "Prefer=a:3 name=b:4 r>1:6 r>=1:7", "Where=x=1", "Where=x=1")
     assert [str(preference) for preference in found.prefer] == ["a:3", "b:4", "r>=1:7", "r>1:6"]

@@ -224,7 +224,9 @@ def test_equal_digests_exactly_for_equal_specs(one, other):
 
 @given(specs)
 def test_every_field_counts(spec):
-    for field in fields(spec):
+    per_node = replace(spec, instances=None)
+    assert digest(replace(per_node, is_floating=True)) != digest(per_node)
+    for field in (one for one in fields(spec) if one.name != "is_floating"):
         value = getattr(spec, field.name)
         if field.name in UNIT_LISTS:
             changed = replace(spec, **{field.name: (*value, UnitName("zzzz-other.slice"))})

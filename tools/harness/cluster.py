@@ -521,6 +521,14 @@ def set_lease(cluster: Cluster, seconds: int | None = FAST_LEASE_SEC) -> None:
     at_once(configure, filter(cluster.lab.is_on, cluster.lab.state.nodes))
 
 
+def join_pair(cluster: Cluster) -> None:
+    """Form a cluster of two members with the default settings."""
+    first, second = cluster.members
+    cluster.ok(first, "synodctl", "init", "--name", "test", "--address", cluster.lab.state.address(first))
+    cluster.ok(second, "synodctl", "join", first, "--token", cluster.request(first, "token")["token"])
+    cluster.settle()
+
+
 def join_all(cluster: Cluster, *, is_fast: bool = True) -> None:
     """Form a cluster of the members, and wait until all of them vote.
 

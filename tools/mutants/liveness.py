@@ -14,6 +14,9 @@ from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.switch_off import SwitchOff, Verdict
 from synod.engine.fencing.unresponsive import UnresponsiveManager
+from synod.engine.floating.contacts import Contacts
+from synod.engine.floating.controller import FloatingUnits
+from synod.engine.floating.election import Election
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.instance_recovery import InstanceRecovery
@@ -174,3 +177,33 @@ def never_releases_a_ticket(patch: Patch) -> None:
 @breaks("Serialize=")
 def gives_turns_back_unused(patch: Patch) -> None:
     patch.setattr(StartCheck, "is_kept_down", lambda self, unit: True)
+
+
+@breaks("11.1")
+def elects_only_with_a_quorum(patch: Patch) -> None:
+    edit(
+        patch,
+        FloatingUnits._advance,
+        "if is_informed:\n            self._elect",
+        "if self._is_quorate():\n            self._elect",
+    )
+
+
+@breaks("11.2")
+def bids_beside_a_stopping_holder(patch: Patch) -> None:
+    edit(patch, Election._is_unclaimed, "is Claim.NONE", "is not Claim.HOLDING")
+
+
+@breaks("11.3")
+def waits_for_ever_for_a_silent_holder(patch: Patch) -> None:
+    edit(patch, Contacts.awaited_until, "return Usec(until)", "return Usec(view.now + AGENT_USEC)")
+
+
+@breaks("11.4")
+def keeps_both_floating_instances(patch: Patch) -> None:
+    patch.setattr(Election, "surviving_holder", lambda self, fails_back: self.me)
+
+
+@breaks("11.5")
+def starts_no_companion_without_a_quorum(patch: Patch) -> None:
+    patch.setattr("synod.planner.units.floating.companions", lambda state, units: [])

@@ -10,6 +10,7 @@
 - convergence: what must hold once the faults have ended.
 - outages: faults that hit the node of a running unit, and outlast its lease.
 - maintenance: orderly departures, and faults of the network under a pause, which must cause no outage.
+- partitions: floating units, and the splits of the cluster that they must outlast.
 - core/: schedules of faults and their shrinking, histories and their linearizability, the command line.
 - log/: fuzz runs of the log alone.
 - sites/: fuzz runs of several clusters that share tickets.

@@ -279,6 +279,8 @@ def _divergence_of(world: CheckedWorld, node: Node, unit: UnitName) -> str:
         return ""
     if running and row.spec.is_managed and any(row.lacks.values()):
         return f"{unit} runs on {running} without its ticket"
+    if row.is_floating and len(running) > (row.desired is Desired.STARTED):
+        return f"the floating unit {unit} is {row.desired}, and runs on {running}"
     if row.spec.is_exclusive:
         granted = sorted(grant.node for grant in row.grants.values())
         if any(name not in granted for name in running):

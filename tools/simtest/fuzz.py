@@ -20,6 +20,7 @@ from simtest.core.violation import StuckError, ViolationError
 from simtest.faults import TICKET, Fault, do
 from simtest.maintenance import depart_in_turn, draw_departures, maintain_network
 from simtest.outages import with_outages
+from simtest.partitions import split, with_floating_group
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
@@ -564,6 +565,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     faults = with_obstacles(rng.fork("obstacles"), faults)
     departures = draw_departures(rng.fork("departures"), world)
     faults = with_outages(rng.fork("outages"), world, faults)
+    faults = with_floating_group(rng.fork("floating"), world, faults)
     return FuzzRun(world, faults, rest_usec, kept, memory, maintenance, departures)
 
 
@@ -593,6 +595,9 @@ def play(fuzz_run: FuzzRun) -> CheckedWorld:
             world.run(wait)
             do(world, fault)
         repair_all(world)
+        if world.floating_group:
+            converge(world, rest_usec=SHORT_REST_USEC, is_counted=False)
+            split(Rng("split", world.seed), world)
         if fuzz_run.maintenance:
             converge(world, rest_usec=LONG_REST_USEC, is_counted=False)
             maintain_network(world, fuzz_run.maintenance)

@@ -8,6 +8,7 @@ from typing import Final, cast
 from simtest.checks.base import Checker, CopiesChecker, LogChecker, OrderChecker
 from simtest.checks.binds_to import BindsToChecker
 from simtest.checks.colocation import ColocationChecker
+from simtest.checks.floating import FloatingChecker
 from simtest.checks.grants import GrantChecker
 from simtest.checks.healthy import HealthyChecker
 from simtest.checks.lease import LeaseChecker
@@ -79,6 +80,8 @@ class CheckedWorld(World):
         super().__init__(seed, nodes, specs, make_node=make_node, clock=clock)
         self.specs = {spec.unit: spec for spec in specs}
         """The annotations that all nodes have, unless a fault has changed them."""
+        self.floating_group: dict[UnitName, UnitSpec] = {}
+        """Those of them that partitions.py has added. It has its own rules, so the judge ignores them."""
         self.roles: dict[NodeName, RequestedRole] = {}
         """The roles with which form() lets nodes join; the default is automatic."""
         self.calls: list[Call] = []
@@ -90,6 +93,7 @@ class CheckedWorld(World):
         self.floods = RateChecker(self.clock)
         self.maintenance = MaintenanceChecker()
         self.healthy = HealthyChecker(self.machines, self.clock, self.network)
+        self.floating = FloatingChecker(self.machines, self.healthy)
         self.history = History(self.machines, self.clock, self.network)
         self.tally = Tally()
         self.sick: dict[tuple[NodeName, UnitName], tuple[ServiceManager, int]] = {}
@@ -110,6 +114,7 @@ class CheckedWorld(World):
             self.floods,
             self.maintenance,
             self.healthy,
+            self.floating,
             *checkers,
         )
         for machine in self.machines.values():
@@ -165,6 +170,7 @@ class CheckedWorld(World):
             self.join(name, first.name, self.roles.get(name, RequestedRole.AUTOMATIC))
         members = [first.name, *names]
         self.run_until(lambda: all(self.is_settled(name) for name in members), "all nodes have joined")
+        self.floating.formed_at = self.clock.now
 
     def init(self, name: str) -> None:
         """Found a cluster on a node."""

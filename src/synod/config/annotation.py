@@ -46,6 +46,15 @@ from synod.model.spec import NAMES_MAX, NEGATION, UnitSpec
 
 SPEC_BYTES_MAX: Final = COMMAND_BYTES_MAX // 2
 """The limit on the lists of an annotation, which must fit into one entry of the log."""
+_NOT_FOR_FLOATING: Final = (
+    "when_failed",
+    "failure_limit",
+    "fences_when_stuck",
+    "shutdown_wait_usec",
+    "stops_without_quorum",
+    "starts_first",
+)
+"""The fields that a floating unit does not take from [Defaults], because they could keep it down."""
 _ITEM_BYTES: Final = 32
 """More than the encoding adds to the text of a list item."""
 
@@ -278,6 +287,10 @@ class _Reader:
         if len(self.unit) > NAME_LENGTH_MAX:
             message = f"the name has {len(self.unit)} characters, more than {NAME_LENGTH_MAX}"
             self.complain("name-too-long", file, line, message)
+        if self.values.get("is_floating") and self.values.get("instances", 1) != 1:
+            overlap, instances = self.scalars["AllowOverlap"], self.scalars["Instances"].value
+            text = f"AllowOverlap=yes needs Instances=1, not Instances={instances}"
+            self.complain("overlap", overlap.file, overlap.line, text, hint="remove either")
         mentions = [mention for names in self.lists.values() for mention in names.values()]
         if implicit_after:
             mentions += self.implicit_after()
@@ -323,6 +336,9 @@ class _Reader:
         fields["tickets"] = tuple(word for word in tickets if not word.startswith(NEGATION))
         fields["absent_tickets"] = tuple(word[1:] for word in tickets if word.startswith(NEGATION))
         fields |= self.values
+        if fields.get("is_floating"):
+            kept = {name: value for name, value in fields.items() if name not in _NOT_FOR_FLOATING}
+            fields = {**kept, **self.values, "instances": None}
         return UnitSpec(unit=self.unit, **fields)
 
     def implicit_after(self) -> list[Mention]:

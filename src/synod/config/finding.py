@@ -72,6 +72,14 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.ERROR,
         "Settings that contradict each other, such as ColocateWith= and SeparateFrom= of the same unit.",
     ),
+    "overlap": (
+        Severity.ERROR,
+        "AllowOverlap=yes with a mount or a role, in a group with exclusive units, or with a contrary key.",
+    ),
+    "needs-quorum": (
+        Severity.WARNING,
+        "A floating unit needs a per-node unit that needs a quorum to start.",
+    ),
     "disjoint-nodes": (Severity.ERROR, "ColocateWith= a unit that may run on none of this unit's nodes."),
     "too-few-nodes": (
         Severity.WARNING,

@@ -101,6 +101,7 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "OnNodeShutdown": ("shutdown_wait_usec", parse_node_shutdown),
     "MoveMode": ("starts_first", parse_move_mode),
     "OnQuorumLoss": ("stops_without_quorum", parse_quorum_loss),
+    "AllowOverlap": ("is_floating", parse_yes_no),
     "HealthCheck": ("health_check", parse_command),
     "HealthCheckIntervalSec": ("health_interval_usec", parse_check_interval),
     "HealthCheckTimeoutSec": ("health_timeout_usec", parse_timeout),

@@ -36,6 +36,7 @@ stop and the loss of a node through the modules.
 - context/: the state and the services that all components share.
 - jobs/, units/, dependencies/: the half that deals with units: start and stop requests, local units, and
   dependencies across nodes.
+- floating/: the election of the node that runs a unit with AllowOverlap=yes, which needs no grant.
 - cluster/, fencing/: the half that deals with nodes: membership and leadership; leases, the watchdog and
   fence devices. The two halves do not import each other.
 - tiers/: carries the messages of both halves between parents and children.

@@ -46,6 +46,9 @@ from synod.engine.fencing.switch_off import SwitchOff
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.fencing.watchdog import WatchdogControl
+from synod.engine.floating.contacts import Contacts
+from synod.engine.floating.controller import FloatingUnits
+from synod.engine.floating.members import Members
 from synod.engine.inhibitors import DelayExpiry
 from synod.engine.jobs.move import MoveReplies
 from synod.engine.jobs.prefetch import Prefetch
@@ -191,6 +194,19 @@ class Components:
         self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
 
+        # Floating units
+        members = Members(
+            view,
+            gates,
+            self.barriers,
+            self.readiness,
+            self.start_check,
+            self.per_node.recovery,
+            self.stop_requests.may_be_stopped,
+        )
+        contacts = Contacts(view, self.suspicions.has_answered_probe)
+        self.floating: Final = FloatingUnits(view, contacts, members, lambda: log_core.quorate)
+
         # This node: its registration, lease, watchdog and departure
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, self.late, lease.asked)
         self.lease: Final = Lease(
@@ -238,7 +254,9 @@ class Components:
         self.tenures: Final = Tenures(view, self.proposals)
         self.ticket_leases: Final = TicketLeases(view, self.proposals, self.tenures, lambda: log_core.leader)
         self.deadman: Final = Deadman(view, self.ticket_leases, self.watchdog.forced_stops, saved)
-        self.agent_stop: Final = AgentStop(view, self.proposals, self.departure)
+        self.agent_stop: Final = AgentStop(
+            view, self.proposals, self.departure, lambda: self.floating.is_handing_over
+        )
         confirmation = Confirmation(view, self.readiness, lambda: log_core.voters)
         site_outages = SiteOutages(view, self.outages, self.start_check)
         self.site: Final = SiteOwner(view, self.proposals, self.tenures, confirmation, site_outages)
@@ -320,6 +338,7 @@ class Components:
             (self.agent_stop, self.agent_stop.tick),
             (self.leader_tasks, lambda: self.leader_tasks.tick(log_core.voters, log_core.learners, log.lag)),
             (self.elections, None),
+            (self.floating, None),
             (self.provider_starts, None),
             (self.locks, None),
             (self.manual_fencing, None),

@@ -332,6 +332,8 @@ class Node:
                 | events.OwnLinkChanged()
             ):
                 components.failure_detector.observe(event)
+                if isinstance(event, events.NodeStalled):
+                    components.floating.contacts.stalled()
             case events.DevicesLoaded():
                 components.reporter.set_devices(event)
             case events.DisksSeen():
@@ -404,6 +406,7 @@ class Node:
         components.watchdog.refresh()
         touched = self.view.outbox.take_work()
         components.lease_need.note(touched)
+        components.floating.note(touched)
         # Likewise for the leases of tickets: the start check and stop_lapsed() read their state.
         components.deadman.note(touched)
         self.tiers.subscription.note(touched)
@@ -441,6 +444,7 @@ class Node:
         elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
             for unit in around:
                 components.exclusive.stop_for_lease(unit)
+        components.controllers.reconcile_independent(around)
         components.controllers.stop_lapsed(around)
         components.outages.note(around)
 
@@ -456,6 +460,8 @@ class Node:
         components.barriers.recheck()
         components.start_requests.reconcile()
         components.stop_requests.reconcile()
+        # After the stop requests, because a user's stop must not be undone.
+        components.floating.reconcile()
         components.stop_failures.proofs.reconcile()
         components.elections.reconcile()
         components.provider_starts.reconcile()

@@ -27,6 +27,7 @@ from synod.engine.protocol.messages import (
     ManualFence,
     ManualFenceDone,
     MeshUpdate,
+    Offers,
     ParentStatus,
     PeerMessage,
     PrefetchHint,
@@ -69,6 +70,7 @@ class PeerRouter:
     def connected(self, peer: NodeName, role: RequestedRole, kind: StreamKind) -> None:
         """Handle a new stream to a peer."""
         self._components.peers.connected(peer, role, kind)
+        self._components.floating.contacts.reached(peer)
         self.tiers.connected(peer, kind)
         if kind is not StreamKind.MESH:
             return
@@ -83,6 +85,7 @@ class PeerRouter:
         """Handle the end of the stream to a peer. The flags are those of the event PeerLost."""
         kind, affected = self._components.peers.kinds.get(peer), [peer, *self._view.detours]
         self._components.peers.disconnected(peer)
+        self._components.floating.contacts.lost(peer, is_timeout=is_silent and not is_hung)
         self._log.post(events.PeerLost(peer=peer))
         if kind is StreamKind.PARENT:
             self.tiers.attachment.lost(peer)
@@ -195,6 +198,8 @@ class PeerRouter:
                     components.barriers.serve(peer, message)
             case BarrierDone():
                 components.barriers.receive_done(peer, message)
+            case Offers():
+                components.floating.contacts.receive(peer, message)
             case RemoteJob():
                 components.remote_jobs.execute(peer, message)
             case RemoteJobDone():

@@ -38,7 +38,7 @@ from synod.model.disks import Disk
 from synod.model.job_notes import JobNote
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.timers import NextRun
-from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, MOVING_STATES, UP_STATES
 
 LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The shortest lease allowed, which gives the fastest takeover. It applies until a node has registered."""
@@ -222,8 +222,18 @@ class Row:
 
     @property
     def is_per_node(self) -> bool:
-        """Whether the adopted annotation has Instances=all. False while no annotation is adopted."""
+        """Whether the adopted annotation needs no grant: it has Instances=all, or the unit is floating."""
         return self.spec is not None and not self.spec.is_exclusive
+
+    @property
+    def is_floating(self) -> bool:
+        """Whether the adopted annotation has AllowOverlap=yes."""
+        return self.spec is not None and self.spec.is_floating
+
+    @property
+    def running_on(self) -> list[NodeName]:
+        """The nodes whose last report shows the unit as active, or as starting or stopping."""
+        return [node for node, state in self.observed.items() if state in (*UP_STATES, *MOVING_STATES)]
 
     @property
     def offered_by(self) -> list[NodeName]:

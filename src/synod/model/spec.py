@@ -7,10 +7,11 @@ files, sections and line numbers. synod-unit(5) describes the keys.
 
 import hashlib
 from collections.abc import Callable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from enum import StrEnum
 from typing import Final
 
+from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import INFINITY, Condition, Preference, check_score
@@ -172,6 +173,11 @@ class UnitSpec:
     """Whether the unit's node is reset when a ticket expires, even after a clean stop (LossPolicy=fence)."""
     absent_tickets: tuple[str, ...] = ()
     """The tickets that stop the unit while they are granted and not on standby (Ticket=!NAME)."""
+    is_floating: bool = field(default=False, metadata={SINCE: 2})
+    """Whether an election runs the unit on one node, and on several during a partition (AllowOverlap=yes).
+
+    ``instances`` is then None: the unit has no grant, so the log and fencing treat it as a per-node unit.
+    """
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):
@@ -195,6 +201,17 @@ class UnitSpec:
     def is_exclusive(self) -> bool:
         """Whether the number of instances is limited, so that each needs a grant and a lease."""
         return self.instances is not None
+
+    @property
+    def is_placed(self) -> bool:
+        """Whether the cluster chooses the unit's nodes, so that a local job is a request to the cluster."""
+        return self.is_exclusive or self.is_floating
+
+    @property
+    def may_start_without_quorum(self) -> bool:
+        """Whether this is a per-node unit whose start waits for no other unit and for no ticket."""
+        has_ties = self.awaited or self.requisite or self.conflicts or self.tickets or self.absent_tickets
+        return not (self.is_placed or has_ties)
 
     @property
     def has_checks_on(self) -> bool:
@@ -229,7 +246,12 @@ class UnitSpec:
 
     @property
     def awaited(self) -> tuple[UnitName, ...]:
-        """The providers pulled in through a mirror. An exclusive unit has no mirror for its Requires=."""
+        """The providers pulled in through a mirror. An exclusive unit has no mirror for its Requires=.
+
+        A floating unit has none at all, because a mirror needs a quorum.
+        """
+        if self.is_floating:
+            return ()
         required = () if self.is_exclusive else self.requires
         return (*required, *self.binds_to, *self.wants, *self.upholds, *self.requires_any)
 
@@ -246,7 +268,7 @@ class UnitSpec:
         return tuple(dict.fromkeys((*listed, *scored)))
 
 
-_FIELDS: Final = sorted(fields(UnitSpec), key=lambda field: field.name)
+_FIELDS: Final = sorted(fields(UnitSpec), key=lambda one: one.name)
 
 
 def digest(spec: UnitSpec) -> str:
@@ -256,18 +278,20 @@ def digest(spec: UnitSpec) -> str:
     key thus computes the same digest for every annotation that does not use the key.
     """
     state = hashlib.sha256()
-    for field in _FIELDS:
-        value = getattr(spec, field.name)
-        if value != field.default:
+    for one in _FIELDS:
+        value = getattr(spec, one.name)
+        if value != one.default:
             # No list item contains a space or a newline, so the hashed text is unambiguous.
             items = value if isinstance(value, tuple) else ("all" if value is None else value,)
-            state.update(f"{field.name} {' '.join(map(str, items))}\n".encode())
+            state.update(f"{one.name} {' '.join(map(str, items))}\n".encode())
     return state.hexdigest()
 
 
 def _check_numbers(spec: UnitSpec) -> None:
     if spec.instances is not None and not 1 <= spec.instances <= INSTANCES_MAX:
         raise ValueError(f"instances is {spec.instances}, not within 1..{INSTANCES_MAX}")
+    if spec.is_floating and spec.instances is not None:
+        raise ValueError(f"instances is {spec.instances}, but a floating unit has no grants")
     if not 0 <= spec.stickiness <= INFINITY:
         raise ValueError(f"stickiness is {spec.stickiness}, not within 0..{INFINITY}")
     check_score(spec.priority)

@@ -208,12 +208,19 @@ class ClusterState:
         for row in filter(None, map(self.rows.get, change.units)):
             if row.next_run is not None and not is_meant_to_run(self.rows, row):
                 row.next_run = None  # a timer misses no run while it is meant to be down
+            if row.is_floating and row.pin is not None and self._is_move_over(row, row.pin):
+                row.pin = None
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
         if change.nodes and all(level > self.level for level in self._levels()):
             level = min(self._levels(), default=self.level)
             self.properties, self.level = self.properties_at(level), level
         return change
+
+    def _is_move_over(self, row: Row, target: NodeName) -> bool:
+        """Whether a floating unit has arrived on a node, or will not. No grant ends its move."""
+        is_gone = target not in self.nodes or not self.nodes[target].may_be_granted
+        return is_gone or target in row.fail_counts or row.observed.get(target) == "active"
 
     def properties_at(self, level: int) -> dict[str, str]:
         """Return the properties that keep this cluster's behaviour at a level with other defaults."""

@@ -184,6 +184,11 @@ def is_address(unit: str) -> bool:
     return unit.startswith("synod-address@")
 
 
+def holds_data(unit: str) -> bool:
+    """Return whether two instances of a unit might destroy data: storage, an OCF resource or a role."""
+    return may_have_disk(unit) or unit.endswith(".automount") or ocf_stop_of(UnitName(unit)) is not None
+
+
 def is_checked(unit: str) -> bool:
     """Return whether a unit is a mount or an address, whose stop the agent can check in the kernel."""
     return is_mount(unit) or is_address(unit)

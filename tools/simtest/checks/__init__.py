@@ -14,6 +14,7 @@ A violation's message begins with the name of its invariant. The numbered invari
 - I8: no unit starts without its providers, or outlives a BindsTo= provider for long.
 - I9: no unit stays on a node that a unit of its ColocateWith= has left.
 - I10: no healthy machine is fenced or reset.
+- I11: a floating unit gets a second instance only after a fault.
 
 L1 to L3, the rules of liveness and of the health, are in simtest/judge.
 """

@@ -81,6 +81,11 @@ class HealthyChecker(Checker):
     def _is_recent(self, name: NodeName, *moments: Mapping[NodeName, int]) -> bool:
         return any(self._clock.now < one.get(name, -EXCUSE_USEC) + EXCUSE_USEC for one in moments)
 
+    def is_calm(self, begin: int) -> bool:
+        """Return whether no machine or link has had a fault after ``begin`` that may still have effects."""
+        self._look()
+        return self._faulty_at <= begin or self._faulty_at + EXCUSE_USEC <= self._clock.now
+
     def fenced(self, machine: Machine) -> None:
         """Raise ViolationError if a device switches a healthy machine off."""
         self._look()

@@ -45,7 +45,7 @@ class Scene:
         """With ``is_attended``, an operator ends every drain and every pause as soon as it shows."""
         self._world = world
         self._history = history = world.history
-        self.specs = history.specs
+        self.specs = {unit: one for unit, one in history.specs.items() if unit not in world.floating_group}
         self._machines: Mapping[NodeName, Machine] = {
             name: machine for name, machine in world.machines.items() if machine.is_member
         }

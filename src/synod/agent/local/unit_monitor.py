@@ -304,7 +304,7 @@ class UnitMonitor:
         # A unit that the generator could not gate gets its only start condition from the fallback drop-in.
         ungated = [unit for unit in errors if unit not in units]
         unusable = [name for name, unit in units.items() if _spec_of(unit) is None]
-        exclusive = [*(spec.unit for spec in specs if spec.is_exclusive), *ungated, *unusable]
+        exclusive = [*(spec.unit for spec in specs if spec.is_placed), *ungated, *unusable]
         grants = {**parts, **{unit: (unit,) for unit in exclusive}}
         # For 1,000 new units the writes take seconds. In the loop, they would let the lease expire.
         fallbacks = await self._write(lambda: self._generated.set_fallbacks(grants), _UNCHANGED)

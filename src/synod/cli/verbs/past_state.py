@@ -87,7 +87,9 @@ def _text(state: ClusterState, unit: UnitName, homes: list[str]) -> str:
     row = state.rows[unit]
     if homes:
         return f"{unit} is placed on {', '.join(homes)}"
-    if row.spec is not None and not row.spec.is_exclusive:
+    if row.is_floating and row.running_on:
+        return f"{unit} was reported on {', '.join(sorted(row.running_on))}"
+    if row.spec is not None and not row.spec.is_placed:
         return f"{unit} may run on every node that has it"
     if row.desired is None and row.spec is not None:
         return f"no start of {unit} has been requested yet"

@@ -54,6 +54,7 @@ _OURS: Final = (
     "OnNodeShutdown",
     "MoveMode",
     "OnQuorumLoss",
+    "AllowOverlap",
     "HealthCheck",
     "HealthCheckIntervalSec",
     "HealthCheckTimeoutSec",

@@ -87,7 +87,7 @@ def _judge(view: View, line: _Line) -> Iterator[Finding]:
         return
     theirs = view.spec(name)
     is_away = theirs is not None and view.node != "" and view.node not in (eligible(theirs) or (view.node,))
-    is_everywhere = theirs is not None and not theirs.is_exclusive and not is_away
+    is_everywhere = theirs is not None and not theirs.is_placed and not is_away
     if view.annotation(name) is None or is_everywhere or _are_together(view, unit.name, name):
         return
     if key in ("Requires", "Requisite"):
@@ -136,7 +136,7 @@ def _are_together(view: View, one: str, other: str) -> bool:
     if other in ours or one in theirs:
         return True
     heads = [view.spec(name) for name in ours if name in theirs]
-    if any(head is not None and head.instances == 1 for head in heads):
+    if any(head is not None and (head.instances == 1 or head.is_floating) for head in heads):
         return True
     specs = view.spec(one), view.spec(other)
     places = [eligible(spec) for spec in specs if spec is not None]

@@ -13,6 +13,7 @@ from synod.base.ids import UnitName
 from synod.config.annotation import Annotation, Mention
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
+from synod.config.verify.floating import floating_rules
 from synod.config.verify.tickets import ticket_rules
 from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
 from synod.early.gating import PULLING
@@ -57,8 +58,10 @@ def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[
         return
     yield from _impossible(unit, annotation, spec)
     yield from ticket_rules(view, unit, annotation, spec)
-    if spec.is_exclusive:
+    yield from floating_rules(view, unit, annotation, spec)
+    if spec.is_placed:
         yield from _colocations(view, unit, company, spec)
+    if spec.is_exclusive:
         yield from _too_close(view, unit, annotation, spec)
         yield from _useless_affinities(view, unit, annotation, spec)
     yield from _useless_preferences(view, unit, annotation, spec)
@@ -173,7 +176,7 @@ def _too_close(view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitS
     ours = eligible(spec)
     for mention in annotation.of("SeparateFrom"):
         other = view.spec(mention.value)
-        if other is None:
+        if other is None or other.is_floating:
             continue
         if other.instances is None:
             message = f"SeparateFrom={mention.value} has no effect: that unit has Instances=all"
@@ -201,13 +204,14 @@ def _useless_affinities(
                 message = f"{said} has no effect: {musts[UnitName(mention.value)]} takes precedence"
                 yield at_mention(mention, unit, "no-effect", message)
             elif other is not None and other.instances is None:
-                message = f"{said} has no effect: that unit has Instances=all"
+                key_there = "AllowOverlap=yes" if other.is_floating else "Instances=all"
+                message = f"{said} has no effect: that unit has {key_there}"
                 yield at_mention(mention, unit, "no-effect", message)
             elif other is not None and _meet(eligible(spec), eligible(other)) == ():
                 message = f"{said} has no effect: no node allows both units"
                 yield at_mention(mention, unit, "no-effect", message)
     for mention in annotation.of("Serialize"):
-        if (other := view.spec(mention.value)) is not None and other.instances is None:
+        if (other := view.spec(mention.value)) is not None and not other.is_placed:
             message = f"Serialize={mention.value} has no effect: that unit has Instances=all"
             yield at_mention(mention, unit, "no-effect", message)
 
@@ -236,7 +240,9 @@ def _idle_keys(view: View, spec: UnitSpec, annotation: Annotation) -> Iterator[t
     for key in ("HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold"):
         if not has_check and any(annotation.of(key)) and not _has_mount_as_part(view, spec.unit):
             yield key, "without HealthCheck="
-    if not spec.is_exclusive:
+    if spec.is_floating:
+        yield from ((key, "with AllowOverlap=yes") for key in ("Priority", "RogueCopy"))
+    elif not spec.is_exclusive:
         yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS)
     elif not spec.is_managed:
         ours = ("OnUnitFailure", "OnStopFailure", "OnNodeShutdown")
@@ -252,7 +258,7 @@ def _useless_preferences(
     for key, when in _idle_keys(view, spec, annotation):
         for mention in annotation.of(key):
             yield at_mention(mention, unit, "no-effect", f"{key}= has no effect {when}")
-    if not spec.is_exclusive:
+    if not spec.is_placed:
         return
     for mention, preference in zip(annotation.of("Prefer"), spec.prefer, strict=True):
         is_of_a_node = preference.attribute == NAME and preference.operator is Operator.EQUAL

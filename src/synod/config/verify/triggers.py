@@ -28,7 +28,7 @@ def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         return
     target = view.index.resolve(unit.activated(view.host))
     spec = view.spec(target)
-    if spec is None or not spec.is_exclusive:
+    if spec is None or not spec.is_placed:
         return
     hint = f"give {target} ColocateWith={unit.name} and After={unit.name}"
     is_alone = _is_enabled(view, unit.name) and not _is_pulled_in(view, unit.name, target)

@@ -113,6 +113,8 @@ class Annotation:
         self.namer = Namer(unit, tree)
         self.lists: dict[str, dict[str, bool]] = {key: {} for key in LISTS}
         self.is_present, self.is_exclusive = False, True
+        self.is_floating = False
+        """AllowOverlap=yes. The unit keeps ``is_exclusive``, so its parts and triggers follow its gate."""
         self.places: list[str] = []
         self.nodes: list[str] = []
         self.sockets: list[str] = []
@@ -169,6 +171,8 @@ class Annotation:
                 self.places.append(key + "=" + value)
             if key == "Instances":
                 self.is_exclusive = value != "all"
+            elif key == "AllowOverlap":
+                self.is_floating = boolean_setting([one], SECTION, key, default=False)
             elif key == "Nodes":
                 self.nodes = [*self.nodes, *words(value)] if value else []
             elif key in self.lists:
@@ -203,7 +207,7 @@ class Annotation:
     def conditions(self, name: str) -> list[str]:
         """Return the start conditions. ``name`` is this unit, or an instance of this template."""
         lines = [NEEDS_GRANT + name]
-        return [*lines, NEEDS_LEASE] if self.is_exclusive else lines
+        return [*lines, NEEDS_LEASE] if self.is_exclusive and not self.is_floating else lines
 
     def is_kept_off(self, node: str) -> bool:
         """Return whether Nodes= definitely excludes this node."""
@@ -235,8 +239,9 @@ class Annotation:
             ("BindsTo", "Requires", "synod-bound@"),
         ):
             # An exclusive unit needs no mirrors for Requires=: its gate opens only when its providers are
-            # up, and the agent stops it with a job of its own.
-            for other in () if key == "Requires" and self.is_exclusive else self.lists[key]:
+            # up, and the agent stops it with a job of its own. A floating unit has none at all.
+            is_gated = self.is_floating or (key == "Requires" and self.is_exclusive)
+            for other in () if is_gated else self.lists[key]:
                 if edge + "=" + mirror + other + ".target" not in lines:
                     lines.append(edge + "=" + mirror + other + ".target")
                 if other in after and "After=" + mirror + other + ".target" not in lines:

@@ -126,6 +126,7 @@ class Authorization:
                 | messages.RemoteJob()
                 | messages.RemoteJobDone()
                 | messages.PrefetchHint()
+                | messages.Offers()
                 | messages.Reachability()
                 | messages.FenceDone()
                 | messages.StateChecksum()

@@ -514,8 +514,9 @@ class Departure:
     def _units_to_stop(self, *, is_forced: bool) -> list[UnitName]:
         view = self._view
         if is_forced:
-            return [unit for unit in view.live_units if view.is_exclusive(unit)]
-        return [unit for unit, row in view.state.rows.items() if row.grant_on(view.me) is not None]
+            return [*(unit for unit in view.live_units if view.is_exclusive(unit)), *view.claimed]
+        granted = (unit for unit, row in view.state.rows.items() if row.grant_on(view.me) is not None)
+        return [*granted, *view.claimed]
 
     def _failed_stop(self, *, is_forced: bool) -> str:
         for unit in self._units_to_stop(is_forced=is_forced):
@@ -575,7 +576,7 @@ class Departure:
             is_waiting = seen.active == "deactivating" or seen.job or unit in view.stop_failed
             if spec.is_exclusive and not seen.is_down and not is_waiting:
                 view.jobs.stop(unit)
-        if not (self._may_run_any() or self._may_watchdog_fire() or view.ticket_deadlines):
+        if not (self._may_run_any() or self._may_watchdog_fire() or view.ticket_deadlines or view.claimed):
             self._finish_leave(DepartureInput.UNITS_STOPPED)
 
     def _left_settled(self, change: Change | None) -> None:

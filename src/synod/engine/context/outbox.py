@@ -14,6 +14,7 @@ from synod.engine.protocol.effects import Effect, Report, Send
 from synod.engine.protocol.messages import (
     Barrier,
     BarrierDone,
+    Offers,
     PeerMessage,
     Relay,
     Relayable,
@@ -74,13 +75,13 @@ class Outbox:
         """Send a message to a peer.
 
         A Routable message from or to a child goes through the parents. If any other peer is not connected,
-        every connected peer is asked to relay barriers, remote jobs and their replies.
+        every connected peer is asked to relay offers, barriers, remote jobs and their replies.
         """
         router = None if peer in self._connected else self._router
         if router is not None and isinstance(message, Routable) and router(peer, message):
             return
         if peer in self._connected or not isinstance(
-            message, Barrier | BarrierDone | RemoteJob | RemoteJobDone
+            message, Barrier | BarrierDone | RemoteJob | RemoteJobDone | Offers
         ):
             self.put(Send(peer=peer, message=message))
             return

@@ -115,6 +115,8 @@ class NodeView:
         self.past_gate: Mapping[UnitName, object] = {}
         self.releasing_claims: Mapping[UnitName, None] = {}
         self._overridden: Mapping[UnitName, Sequence[tuple[UnitName, int]]] = {}
+        self.claimed: Mapping[UnitName, None] = {}
+        self.independent: Mapping[UnitName, None] = {}
 
     # Owned by Node
 
@@ -338,6 +340,12 @@ class NodeView:
         """Publish the units whose start job has passed the gate but has not begun."""
         self.past_gate = units
 
+    # Owned by floating/controller.py
+
+    def share_floating(self, claimed: Mapping[UnitName, None], independent: Mapping[UnitName, None]) -> None:
+        """Publish the floating units that this node claims, and the units that need no current state now."""
+        self.claimed, self.independent = claimed, independent
+
     # This node
 
     @property
@@ -476,6 +484,15 @@ class NodeView:
         """Whether the effective annotation or this node's annotation makes the unit exclusive."""
         own, spec = self.specs.get(unit), self.spec(unit)
         return (spec is not None and spec.is_exclusive) or (own is not None and own.is_exclusive)
+
+    def is_floating(self, unit: UnitName) -> bool:
+        """Whether the effective annotation has AllowOverlap=yes."""
+        spec = self.spec(unit)
+        return spec is not None and spec.is_floating
+
+    def may_act_on(self, unit: UnitName) -> bool:
+        """Whether the state is current, or the unit may start without that (docs/safety.md, 11.5)."""
+        return self.is_current or unit in self.independent
 
     def tickets_of(self, unit: UnitName) -> tuple[str, ...]:
         """Return the tickets of the adopted and of this node's annotation, with duplicates."""

@@ -101,7 +101,14 @@ class Eligibility:
         return Placer(self._view.state, placed).weigh(self._view.row(unit))
 
     def may_start_elsewhere(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
-        """Whether a per-node unit has an eligible node outside ``holders`` on which it has not ended yet."""
+        """Whether a per-node unit has an eligible node outside ``holders`` on which it has not ended yet.
+
+        A floating unit is down on most nodes, so only its failures count.
+        """
+        if spec.is_floating:
+            return not holders and self.may_run_on(
+                (name for name in row.offered_by if name not in row.fail_counts), spec
+            )
         remaining = [name for name in row.offered_by if name not in holders and not row.has_ended_on(name)]
         return self.may_run_on(remaining, spec)
 

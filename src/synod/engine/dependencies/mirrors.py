@@ -283,10 +283,10 @@ class Mirrors:
         return self._barriers.is_raised(provider) or self._barriers.is_served(provider)
 
     def _users(self, provider: UnitName) -> list[UnitName]:
-        """List this node's units that name the provider."""
+        """List this node's units that name the provider. Floating units have no mirrors."""
         edges = self._view.state.edges
         users = {**edges.named_by.get(provider, {}), **edges.bound_by.get(provider, {})}
-        return [name for name in users if name in self._view.specs]
+        return [name for name in users if name in self._view.specs and not self._view.is_floating(name)]
 
     def _is_alive(self, unit: UnitName) -> bool:
         """Whether a unit runs here, has a grant here, or has a job, which may not be observed yet."""

@@ -38,7 +38,9 @@ class Publisher:
             return  # until then the previous agent's exports remain valid
         spec = view.spec(unit)
         grant = view.grant(unit)
-        may_export = view.is_current and spec is not None and (grant is not None or not spec.is_exclusive)
+        may_export = (
+            view.may_act_on(unit) and spec is not None and (grant is not None or not spec.is_exclusive)
+        )
         has_hold = hold.is_up  # also while it propagates a reload
         lacks_hold = observed.is_up and hold.active in DOWN_STATES and not hold.job
         if may_export and lacks_hold:
@@ -61,7 +63,7 @@ class Publisher:
         # The barrier withdraws an existing export. A unit that is about to stop is not newly exported.
         is_published = self._readiness.exported(unit) and unit in self._reconciled
         is_going_down = is_going_down or (self._is_about_to_stop(unit) and not is_published)
-        if view.is_current and unit not in self._reconciled:
+        if view.may_act_on(unit) and unit not in self._reconciled:
             self._reconciled[unit] = None
             if unit in view.state.edges.named_by or unit in view.state.edges.bound_by:
                 view.outbox.enqueue([unit])  # its mirrors were waiting for this

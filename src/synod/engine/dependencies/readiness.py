@@ -221,6 +221,8 @@ class Readiness:
         other = self._view.row(provider).spec
         if spec is None or other is None or other.instances == 1 or provider not in spec.colocate_with:
             return ()
+        if spec.is_floating:
+            return (self._view.me,) if spec.unit in self._view.claimed else ()
         nodes = tuple(grant.node for grant in self._view.row(spec.unit).grants.values())
         return (self._view.me,) if self._view.me in nodes else nodes
 

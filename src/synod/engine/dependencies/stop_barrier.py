@@ -213,6 +213,9 @@ class StopBarriers:
         missing = [node for node in self._nodes_to_ask(raised) if node not in raised.done]
         if raised.unit in self._view.overdue:
             return [node for node in missing if node == self._view.me]
+        if self._view.is_floating(raised.unit) or raised.unit in self._view.independent:
+            # Its next start must not wait for an absent node, nor for one that has no quorum.
+            return [node for node in missing if node == self._view.me or self._readiness.has_route(node)]
         if self._view.must_stop_for_lease(raised.unit):
             # The lease is expiring, so there is no time to wait for unreachable nodes (docs/safety.md, 3.2).
             return list(filter(self._view.is_reachable, missing))
@@ -229,6 +232,9 @@ class StopBarriers:
         for name in (*self._dependents(raised.unit), *restarted):
             row = state.rows.get(name)
             if row is None:
+                continue
+            if row.is_floating:  # it may run on any node that cannot be reached
+                nodes |= dict.fromkeys(filter(self._readiness.has_route, self._readiness.claimants(name)))
                 continue
             nodes |= dict.fromkeys(grant.node for grant in row.grants.values()) | dict.fromkeys(row.found)
             nodes |= dict.fromkeys(self._readiness.claimants(name))

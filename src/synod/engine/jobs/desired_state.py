@@ -51,6 +51,8 @@ A single node reports a new instance of a template first. The others report it a
 """
 COLOCATION_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """How long a start waits for the start of a colocated unit, which may be in the same transaction."""
+LOCAL_STOP_USEC: Final = Usec(86400 * USEC_PER_SEC)
+"""How long the request is retried for a stop that has been carried out on this node only."""
 AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
 """How long a start request of the boot is retried: the other voters may boot more slowly than this node."""
 
@@ -270,10 +272,10 @@ class DesiredStateProposer:
                 self._proposals.cancel_stop(name)  # the start then needs no entry, and so no quorum
         # For a per-node unit synodctl always proposes an entry, because a node whose agent is down may also
         # lack its instance.
-        is_for_all = known is not None and not known.is_exclusive
+        is_for_all = known is not None and not known.is_placed
         if isinstance(request, PendingCommand) and (request.desired is Desired.STOPPED or is_for_all):
             self._propose(request, [request.unit], request.desired)
-        elif isinstance(request, PendingGate) and spec is not None and not spec.is_exclusive:
+        elif isinstance(request, PendingGate) and spec is not None and not spec.is_placed:
             self._request_instance(request, spec)
         elif not self._view.is_registered:  # the state that a new agent has replayed so far may be old
             self._propose(request, [request.unit], Desired.STARTED)
@@ -322,16 +324,17 @@ class DesiredStateProposer:
         rows = self._view.state.rows
         if unit not in rows or rows[unit].spec is None:
             return True
+        is_placed = self._view.is_exclusive(unit) or self._view.is_floating(unit)
         for name in pulled_in(rows, unit):
             row = rows[name]
-            if (row.desired is Desired.STOPPED or row.stopped_with) and self._view.is_exclusive(unit):
+            if (row.desired is Desired.STOPPED or row.stopped_with) and is_placed:
                 return True  # also while instances are up that have yet to carry out that stop
             if any(row.observed.get(grant.node) == "deactivating" for grant in row.grants.values()):
                 return True  # its teardown may have failed (Grant.requested)
             needs_entry = (
                 (not row.is_wanted or row.kept is not None or is_held_up(row, self._view.state.nodes))
                 if not row.is_per_node
-                else not self._readiness.is_up(name)
+                else not self._readiness.is_up(name) or (row.is_floating and not row.is_wanted)
             )
             if (
                 needs_entry
@@ -381,7 +384,13 @@ class DesiredStateProposer:
                 set_desired = SetDesired(unit=unit, desired=desired, node=self._view.me)
             if isinstance(request, PendingCommand):
                 set_desired = replace(set_desired, user=request.user)
-            self._proposals.put(set_desired, settled, timeout_usec=Usec(request.deadline - self._view.now))
+            self._proposals.put(set_desired, settled, timeout_usec=self._timeout(request, unit))
+
+    def _timeout(self, request: PendingRequest, unit: UnitName) -> Usec:
+        """Return how long an entry is retried."""
+        if self._view.is_floating(unit) and self._proposals.proposed_state(unit) is Desired.STOPPED:
+            return LOCAL_STOP_USEC  # the unit starts without a quorum, and that stop must not end it later
+        return Usec(request.deadline - self._view.now)
 
     def _may_continue_without_result(self, request: PendingRequest) -> bool:
         """Whether the state can take the place of a result that was lost, because a snapshot has the entry.
@@ -421,7 +430,7 @@ class BootRequests:
             if row.spec is None or not self._view.is_current:
                 continue
             del self._units[unit]
-            if row.spec.is_exclusive and row.desired is None:
+            if row.spec.is_placed and row.desired is None:
                 set_desired = SetDesired(
                     unit=unit, desired=Desired.STARTED, node=self._view.me, only_if_absent=True
                 )

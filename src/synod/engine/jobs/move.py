@@ -7,7 +7,7 @@ after the cluster has tried its other nodes, and after the other units have arri
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from synod.base.exits import ExitStatus
@@ -21,6 +21,7 @@ from synod.engine.protocol.effects import Reply, ShowStatus
 from synod.model.commands import Desired, MoveUnit
 from synod.model.rows import Row
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
+from synod.planner.units.floating import group_of, pin
 from synod.planner.units.move_check import affected
 from synod.planner.units.plan import plan
 from synod.planner.units.roles import awaited_standby
@@ -73,8 +74,9 @@ class MoveReplies:
     def moved(self, client: int, command: MoveUnit, *, is_waiting: bool) -> None:
         """Tell a client what its move does. Call this when the command has just been applied."""
         view, unit, node = self._view, command.unit, command.node
-        running = [name for name in (unit, *command.along) if self._is_expected(name)]
-        coming = [name for name in running if view.row(name).staying_on != [node]]
+        group = group_of(view.state, unit) or [unit, *command.along]
+        running = list(filter(self._is_expected, group))
+        coming = [name for name in running if _homes(view.row(name)) != [node]]
         lines = [f"Moving {_names(coming)} to {node}."] if coming else []
         if unit not in running:
             lines.append(f"{unit} is not running and was not started; its next start will be on {node}.")
@@ -92,6 +94,9 @@ class MoveReplies:
         """Let a client wait for a drain whose command has just been applied."""
         rows = [row for _, row in sorted(self._view.state.rows.items()) if not row.is_per_node]
         units = [row.unit for row in rows if node in {*row.hosts(), *row.found, *row.homes.values()}]
+        units += [
+            unit for unit, row in self._view.state.rows.items() if row.is_floating and node in row.running_on
+        ]
         self._enter(client, node, units, f"{node} is drained and runs no exclusive unit.", is_drain=True)
 
     def _enter(
@@ -118,7 +123,7 @@ class MoveReplies:
     def _is_expected(self, unit: UnitName) -> bool:
         """Whether an exclusive unit is up, or can come up without a new request."""
         row = self._view.row(unit)
-        if not row.is_wanted or row.is_per_node:
+        if not row.is_wanted or (row.is_per_node and not row.is_floating):
             return False
         return self._start_check.evaluate(unit).outlook is not Outlook.UNSATISFIABLE
 
@@ -190,6 +195,8 @@ class MoveReplies:
     def _problems(self, wait: _Wait, row: Row) -> Iterator[CheckResult]:
         """Yield the reasons why a unit is not yet up where it should be, the most immediate first."""
         unit, holders = row.unit, self._readiness.holders(row.unit)
+        if row.is_floating and unit in wait.moved:
+            yield from self._floating_problems(wait, row)
         if row.is_per_node or (row.is_done and not row.grants):
             return
         if unit in wait.expected:
@@ -209,9 +216,29 @@ class MoveReplies:
             text = f"{unit} runs on {others[0]}, not on {wait.node}{_cause(row, wait)}"
             yield CheckResult(Outlook.UNSATISFIABLE, text)
 
+    def _floating_problems(self, wait: _Wait, row: Row) -> Iterator[CheckResult]:
+        state, unit = self._view.state, row.unit
+        nodes = [name for name in row.running_on if not state.nodes[name].is_silent]
+        wrong = [name for name in nodes if (name == wait.node) is wait.is_drain]
+        is_over = row.is_paused if wait.is_drain else pin(state, group_of(state, unit)) is None
+        if wrong and is_over:
+            where = f"stays on {wait.node}" if wait.is_drain else f"runs on {wrong[0]}, not on {wait.node}"
+            yield CheckResult(Outlook.UNSATISFIABLE, f"{unit} {where}{_cause(row, wait)}")
+        elif wrong:
+            yield CheckResult(Outlook.WAITING, f"waiting for {unit} to stop on {wrong[0]}")
+        elif unit in wait.expected and not any(row.observed[name] == "active" for name in nodes):
+            result = self._start_check.evaluate(unit)
+            if result.outlook is Outlook.UP:  # the log has yet to record that
+                result = CheckResult(Outlook.WAITING, f"{unit} is starting")
+            yield replace(result, outlook=Outlook.UNSATISFIABLE) if result.has_no_node else result
+
     def _end(self, client: int, status: ExitStatus, text: str) -> None:
         self.gone(client)
         self._view.outbox.put(Reply(client=client, status=status, text=text))
+
+
+def _homes(row: Row) -> list[NodeName]:
+    return row.running_on if row.is_floating else row.staying_on
 
 
 def _cause(row: Row, wait: _Wait) -> str:

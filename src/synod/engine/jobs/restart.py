@@ -111,6 +111,8 @@ class Restarts:
         """
         view, is_automatic = self._view, self._unfinished.is_automatic_at_gate(unit)
         may_stay = not view.is_exclusive(unit) or (view.row(unit).is_wanted and view.grant(unit) is not None)
+        if view.is_floating(unit):
+            may_stay = view.row(unit).is_wanted and unit in view.claimed
         if not may_stay or self._proposals.proposed_state(unit) is Desired.STOPPED:
             return is_automatic
         return (is_automatic or unit in self._begun) and not self.pulls(unit)
@@ -125,7 +127,12 @@ class Restarts:
         view, begun = self._view, self._begun.get(unit)
         if begun is None and self._exclusive.is_open(unit) and view.observed(hold_of(unit)).is_down:
             begun = NEVER
-        if begun is None or is_late or unit in self._dropped or view.grant(unit) is None:
+        if (
+            begun is None
+            or is_late
+            or unit in self._dropped
+            or not (view.grant(unit) or unit in view.claimed)
+        ):
             return
         if self._causes.of(unit, Phase.STARTING, begun) is StopCause.USER:
             self._dropped[unit] = (begun, view.row(unit).revision)

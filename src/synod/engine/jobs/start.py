@@ -131,6 +131,8 @@ class StartRequests:
         timeout_usec = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
         deadline = Usec(now + timeout_usec)
         match request:
+            case GateRequest() if self._needs_no_lease(unit):
+                self.waiters.reply(client, ExitStatus.SUCCESS, "")
             case GateRequest() | AwaitRequest() if self._view.is_booting and not self._is_claim(unit):
                 self._reply_at_boot(client, request)
             case GateRequest() if self._is_obsolete(request):
@@ -156,6 +158,11 @@ class StartRequests:
                 self._proposer.begin(command)
             case _:
                 assert_never(request)
+
+    def _needs_no_lease(self, unit: UnitName) -> bool:
+        """Whether a unit's gate is open, and its start must not wait for a quorum."""
+        view = self._view
+        return unit in view.open_gates and (view.is_floating(unit) or unit in view.independent)
 
     def _is_claim(self, unit: UnitName) -> bool:
         """Whether this agent is starting a per-node unit that conflicts with another unit.
@@ -304,6 +311,8 @@ class StartRequests:
             return
         if isinstance(request, PendingGate) and self.cancellations.is_canceled(request):
             self._cancel(request)
+        elif isinstance(request, PendingGate) and self._needs_no_lease(request.unit):
+            self.waiters.end(request, ExitStatus.SUCCESS, "")
         elif request.state is not RequestState.COMMITTED or not self._view.is_current:
             self.waiters.show(request, "waiting for the cluster to commit the request")
         elif isinstance(request, PendingGate):
@@ -392,9 +401,9 @@ class StartRequests:
     def _reply_if_elsewhere(self, gate: PendingGate, text: str) -> None:
         """Reply to the gate of a unit that is up, unless the unit is to start on this node too."""
         spec, grant = self._view.spec(gate.unit), self._view.grant(gate.unit)
-        if grant is not None and not grant.is_revoked:
+        if (grant is not None and not grant.is_revoked) or gate.unit in self._view.claimed:
             self.waiters.show(gate, f"{text}; waiting until it may also start on this node")
-        elif spec is None or not spec.is_exclusive or self._readiness.exported(gate.unit):
+        elif spec is None or not spec.is_placed or self._readiness.exported(gate.unit):
             return
         elif self._proposer.unlogged_starts.is_unconfirmed(
             gate, is_confirmed=self._readiness.is_confirmed(gate.unit)

@@ -27,6 +27,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.restart_deps import RestartDependencies
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
+from synod.engine.jobs.desired_state import LOCAL_STOP_USEC
 from synod.engine.jobs.restart import Restarts
 from synod.engine.jobs.stop_inactive import PendingStarts, is_unplaced
 from synod.engine.protocol.effects import FollowStop, Reply
@@ -111,7 +112,7 @@ class StopRequests:
     def handle(self, client: int, request: HoldRequest) -> None:
         """Accept a hold's request."""
         cause = self._causes.at_arrival(request)
-        must_stop = self._view.must_stop_exclusive or bool(self._view.lapsed)
+        must_stop = self._view.must_stop_exclusive or bool(self._view.lapsed or self._view.independent)
         is_urgent = cause is not None and must_stop and self._view.are_units_read
         if self._view.can_classify_stops or is_urgent:
             self._classify(client, request, cause)
@@ -148,6 +149,10 @@ class StopRequests:
             self._only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
 
+    def may_be_stopped(self, unit: UnitName) -> bool:
+        """Whether a user has stopped a unit here, or may have, and the log does not record that yet."""
+        return self._proposals.proposed_state(unit) is Desired.STOPPED or self._restarts.is_rechecking(unit)
+
     def _is_committing(self, unit: UnitName) -> bool:
         return any(name == unit for name, _ in self._committing.values())
 
@@ -171,9 +176,9 @@ class StopRequests:
         cause = cause or self._causes.of_hold(request)
         if cause is StopCause.LOCAL and request.origin is not None and not request.is_masked:
             self._recover(unit, request.origin)
-        elif is_new and not spec.is_exclusive:
+        elif is_new and not spec.is_placed:
             self._note_instance_stop(unit, cause)
-        if is_new and cause is StopCause.USER and spec.is_exclusive and self._may_request_stop(unit):
+        if is_new and cause is StopCause.USER and spec.is_placed and self._may_request_stop(unit):
             self._committing[client] = (unit, Usec(self._view.now + COMMIT_USEC))
             self._commit(unit, self._view.row(unit).revision, self._on_commit(client, unit))
         else:
@@ -249,7 +254,7 @@ class StopRequests:
         unit, revision = event.unit, self._causes.unfollow(event.unit, event.origin)
         if revision is None or not event.is_named:
             return
-        if not self._view.is_exclusive(unit):
+        if not (self._view.is_exclusive(unit) or self._view.is_floating(unit)):
             self._per_node.cancel(unit)
         elif unit not in self._only_here and not self._is_committing(unit):
             self._only_here[unit] = revision  # the grant may be released by now
@@ -273,6 +278,7 @@ class StopRequests:
         self._pending_starts.job_dropped(unit)
         self._causes.job_dropped(unit)
         is_instance = unit in self._view.specs and not self._view.is_exclusive(unit)
+        is_instance = is_instance and not self._view.is_floating(unit)
         if is_instance and not is_late and self._causes.of(unit, Phase.QUEUED) is StopCause.USER:
             self._causes.read_origin(unit)  # restart.py does so for an exclusive unit
             self._per_node.note_stop(unit, is_by_hand=True)  # unless that finds a local cause
@@ -290,6 +296,7 @@ class StopRequests:
         row, me = self._view.row(unit), self._view.me
         has_ended_here = not row.grants and row.failure is not None and row.failure.node == me
         is_here = row.grant_on(me) is not None or has_ended_here
+        is_here = is_here or (row.is_floating and (unit in self._view.claimed or not row.running_on))
         return row.desired is not Desired.STOPPED and (is_here or is_unplaced(row))
 
     def _on_commit(self, client: int, unit: UnitName) -> Callable[[], None]:
@@ -316,7 +323,7 @@ class StopRequests:
 
         # Always pass the revision, so that the log refuses this stop if a newer request was committed.
         set_desired = SetDesired(unit=unit, desired=Desired.STOPPED, node=self._view.me, revision=revision)
-        self._proposals.put(set_desired, settled, timeout_usec=Usec(86400 * USEC_PER_SEC))
+        self._proposals.put(set_desired, settled, timeout_usec=LOCAL_STOP_USEC)
 
     def tick(self) -> None:
         """Stop waiting for the requests that were not committed in time."""

@@ -135,7 +135,7 @@ class StartWait:
 
     def _missing(self, row: Row) -> list[NodeName]:
         """List the nodes that lack their instance of a per-node unit; empty for an exclusive unit."""
-        if row.spec is None or row.spec.is_exclusive:
+        if row.spec is None or row.spec.is_placed:
             return []
         holders, nodes = self._readiness.holders(row.unit), self._view.state.nodes
         return [

@@ -15,6 +15,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.engine.protocol.claims import Claim
 
 EXPORTS_MAX: Final = 8192
 """The most exports of a node. With the longest names, they still fit into a message of its parent."""
@@ -275,7 +276,7 @@ class NodeReady:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RouteLost:
-    """The sender no longer reaches ``node``. The node's parent sets the flags, as in the event PeerLost."""
+    """The sender no longer reaches ``node``. The flags are as in the event PeerLost, if known."""
 
     node: NodeName
     is_silent: bool = False
@@ -299,8 +300,53 @@ class RouteUpdates:
     """In the reply to an Attach: the units whose exports the child gets from this message on."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offer:
+    """How well the sender could run a floating group, and whether it does."""
+
+    units: tuple[UnitName, ...]
+    revision: int
+    """The log index of the last request for these units that the sender knows of."""
+    stopped: tuple[UnitName, ...]
+    """The units that are not to run, as of that request."""
+    claim: Claim
+    is_fit: bool
+    """Whether the sender can run at least one of the units."""
+    is_ready: bool
+    """Whether it is fit, and waits for no provider."""
+    is_running: bool
+    """Whether it holds the group, and one of the units is up."""
+    missing: int
+    """The number of units that are to run, and that the sender cannot run or has given up."""
+    is_pinned: bool
+    """Whether the sender is the target of a move."""
+    score: int
+    """The sum of Prefer= for the sender."""
+    was_cut_off: bool
+    """Whether the sender has recently held the group without a quorum."""
+    is_substitute: bool
+    """Whether it has started the group while a node was absent, and has not heard from all since."""
+    has_booted_alone: bool
+    """Whether it is a substitute whose agent had not heard from any of those nodes before."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offers:
+    """The sender's offers for all floating groups. This replaces its earlier message."""
+
+    agent: str
+    """Identifies the sender's process, within which ``sequence`` increases."""
+    sequence: int
+    offers: tuple[Offer, ...]
+    seen_agent: str
+    seen: int
+    """The last ``sequence`` that the sender has received from the receiver's process ``seen_agent``."""
+    wants_reply: bool
+
+
 Routable = (
-    Barrier
+    Offers
+    | Barrier
     | BarrierDone
     | RemoteJob
     | RemoteJobDone
@@ -324,7 +370,7 @@ class Routed:
     hops: int = 0
 
 
-Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone | RouteUpdates
+Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone | RouteUpdates | Offers
 """The messages that may be relayed through another node."""
 Safety = (
     LeaseRequest

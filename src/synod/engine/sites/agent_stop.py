@@ -4,8 +4,12 @@
 Nothing will renew their ticket leases, and no entry in this cluster's log makes another site wait. So these
 units stop before the agent commits ``unmanaged``. Their grants are released after that entry. Meanwhile
 the node declines the tickets (ticket_leases.py), which tells departing voters that it needs renewals.
+
+Floating units move to another node first, if there is one, because the others could not tell whether they
+still run (docs/safety.md, 11.3).
 """
 
+from collections.abc import Callable
 from typing import Final
 
 from synod.base.exits import ExitStatus
@@ -21,7 +25,10 @@ from synod.model.commands import NodeState, Release, StopReason
 class AgentStop:
     """Delays the stop of the agent. Owns the view's ``is_agent_ending``, which deadman.py obeys."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, departure: Departure) -> None:
+    def __init__(
+        self, view: NodeView, proposals: Proposals, departure: Departure, is_handing_over: Callable[[], bool]
+    ) -> None:
+        self._is_handing_over = is_handing_over
         self._view = view
         self._proposals = proposals
         self._departure = departure
@@ -38,7 +45,7 @@ class AgentStop:
         """Reply when the agent may exit. ``is_final`` is False for a restart, which stops no unit."""
         view = self._view
         has_expiry = view.ticket_deadlines or any(one.expiry_usec for one in view.state.tickets.values())
-        if not (is_final and has_expiry) or view.is_shutting_down:
+        if not (is_final and (has_expiry or view.claimed)) or view.is_shutting_down:
             self._departure.unmanage(client)
             return
         view.set_agent_ending()
@@ -54,13 +61,16 @@ class AgentStop:
                 view.outbox.put(Extend(client=client, span=EXTENSION_USEC))
                 continue
             del self._clients[client]
+            if not view.ticket_deadlines:
+                self._departure.unmanage(client)
+                continue
             text = f"{', '.join(view.ticket_deadlines)} did not stop: the watchdog will reset this node"
             view.outbox.put(Reply(client=client, status=ExitStatus.FAILURE, text=text))
 
     def reconcile(self) -> None:
         """Continue when the units are down. Call this before the departure is reconciled."""
         view = self._view
-        if not view.is_agent_ending or view.ticket_deadlines:
+        if not view.is_agent_ending or view.ticket_deadlines or self._is_handing_over():
             return
         while self._clients:
             self._departure.unmanage(self._clients.popitem()[0])

@@ -240,7 +240,9 @@ def why(node: Node, unit: UnitName) -> Explanation | None:
     if not node.log_core.quorate:
         return {"unit": unit, "text": reason, "nodes": {}, "quorate": False}
     scores = {
-        str(name): as_data(score, is_placed=row.grant_on(name) is not None)
+        str(name): as_data(
+            score, is_placed=name in row.running_on if row.is_floating else row.grant_on(name) is not None
+        )
         for name, score in node.start_check.eligibility.scores(unit).items()
     }
     is_paused = row.is_paused and bool(row.grants)

@@ -14,6 +14,7 @@ from synod.model.commands import Desired, NodeState
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
+from synod.planner.units import floating
 from synod.planner.units.constraints import refusal, stands_in_the_way
 
 _NODES_SHOWN = 3
@@ -22,6 +23,8 @@ _NODES_SHOWN = 3
 
 def failover_obstacle(node: Node, row: Row) -> str:
     """Return a clause about a node whose loss would leave the unit down; "" if there is none."""
+    if row.spec is not None and row.is_floating and row.is_due and not row.is_left_alone:
+        return _floating_obstacle(node.state, row, row.spec)
     if row.spec is None or row.is_per_node or row.is_left_alone or not row.is_due:
         return ""
     homes = [name for name in row.staying_on if node.state.nodes[name].state is NodeState.ONLINE]
@@ -31,6 +34,20 @@ def failover_obstacle(node: Node, row: Row) -> str:
             is_meant = _is_meant_to_move(node.state, row, row.spec)
             return f"it could not fail over from {home}: {text}" if is_meant else ""
     return ""
+
+
+def _floating_obstacle(state: ClusterState, row: Row, spec: UnitSpec) -> str:
+    """Return failover_obstacle() for a floating unit, which needs no proof."""
+    homes, units = row.running_on, [one.unit for one in _group(state, row) if one.is_floating]
+    refusals = []
+    for name, other in state.nodes.items():
+        if other.is_worker and name not in homes:
+            if not (text := floating.refusal(state, units, name)):
+                return ""
+            refusals.append(f"{name}: {text}")
+    if len(homes) != 1 or not _is_meant_to_move(state, row, replace(spec, instances=1, is_floating=False)):
+        return ""
+    return f"it could not fail over from {homes[0]}: {_without_node(refusals)}"
 
 
 def _group(state: ClusterState, row: Row) -> list[Row]:
@@ -78,6 +95,10 @@ def _lack_of_node(node: Node, row: Row, home: NodeName) -> str:
             if not (text := _refusal(node, group, name)):
                 return ""
             refusals.append(f"{name}: {text}")
+    return _without_node(refusals)
+
+
+def _without_node(refusals: list[str]) -> str:
     more = "; ..." if len(refusals) > _NODES_SHOWN else ""
     return f"no other node may run it ({'; '.join(refusals[:_NODES_SHOWN])}{more})"
 

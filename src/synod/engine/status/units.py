@@ -238,6 +238,11 @@ def _missing_instances(node: Node, row: Row) -> str:
         return f"its instance on {end.node} has ended and stays down: {end.reason}"
     if spec is None or not row.comes_back or row.found:
         return ""
+    if spec.is_floating:
+        holders = node.readiness.holders(row.unit)
+        return (
+            f"{len(holders)} instances run, because their nodes were out of contact" if holders[1:] else ""
+        )
     if spec.instances is not None:
         count, wanted = len(row.counted), min(row.kept or spec.instances, spec.instances)
         inhibition = node.start_check.eligibility.inhibition(row.unit)

@@ -59,8 +59,13 @@ class Children:
         readiness: Readiness,
         routes: Routes,
         has_failed: Callable[[], bool],
+        has_timed_out: Callable[[NodeName], bool],
     ) -> None:
-        """``has_failed`` returns whether this node has given up following the log."""
+        """``has_failed`` returns whether this node has given up following the log.
+
+        ``has_timed_out`` returns whether the machine of an unreachable node has fallen silent.
+        """
+        self._has_timed_out = has_timed_out
         self._view = view
         self._log = log
         self._readiness = readiness
@@ -169,7 +174,7 @@ class Children:
     def _describe(self, node: NodeName) -> RouteChange:
         view = self._view
         if not view.is_reachable(node):
-            return RouteLost(node=node)
+            return RouteLost(node=node, is_silent=self._has_timed_out(node))
         is_confirmed = bool(self._announced_boot) if node == view.me else self._readiness.has_route(node)
         exports = self._readiness.announcement(node) if is_confirmed else None
         return replace(view.relayed.get(node) or NodeRoute(node=node, parent=NO_PARENT), exports=exports)

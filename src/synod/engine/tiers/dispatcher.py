@@ -54,7 +54,14 @@ class Tiers:
         readiness, lease = components.readiness, components.lease
         self._topology: Final = Topology(view, log.core, members)
         self.routes: Final = Routes(view, readiness, receive_exports, self._route_changed)
-        self.children: Final = Children(view, log.core, readiness, self.routes, lambda: lease.is_abandoned)
+        self.children: Final = Children(
+            view,
+            log.core,
+            readiness,
+            self.routes,
+            lambda: lease.is_abandoned,
+            components.floating.contacts.has_timed_out,
+        )
         self.leases: Final = LeaseBatches(view, lease)
         self.stalls: Final = Stalls(view)
         self.subscription: Final = Subscription(view, readiness)
@@ -157,6 +164,10 @@ class Tiers:
 
     def _route_changed(self, node: NodeName, report: RouteLost | None) -> None:
         view, components = self._view, self._components
+        if node in view.relayed:
+            components.floating.contacts.reached(node)
+        elif report is not None:
+            components.floating.contacts.lost(node, is_timeout=report.is_silent and not report.is_hung)
         self.children.route_changed(node)
         if node in view.relayed:
             components.failure_detector.note_contact(node)

@@ -69,8 +69,17 @@ class Controllers:
             self.exclusive.reconcile(unit)  # a unit that has lost its annotation may still hold a grant
         else:
             self.exclusive.forget(unit)
-            self.per_node.reconcile(unit)
+            if spec.is_floating:
+                self.per_node.forget(unit)  # engine/floating/ reconciles whole groups
+            else:
+                self.per_node.reconcile(unit)
         self._publisher.reconcile(unit)
+
+    def reconcile_independent(self, units: dict[UnitName, None]) -> None:
+        """While the state is not current, reconcile those of the units that do not need it to be."""
+        for unit in () if self._view.is_current else self._view.independent:
+            if unit in units:
+                self.reconcile(unit)
 
     def stop_lapsed(self, units: dict[UnitName, None]) -> None:
         """Stop those of the units whose ticket lease is ending, whether or not the log is current."""

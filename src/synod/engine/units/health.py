@@ -52,9 +52,8 @@ class HealthFailures:
         if spec is None or spec.when_failed is Reaction.IGNORE or view.row(unit).is_left_alone:
             return
         has_job = view.jobs.is_being_started(unit) or view.jobs.is_being_stopped(unit)
-        if has_job or not (
-            (is_quorate or view.keeps_grants) and view.is_current and view.observed(unit).is_up
-        ):
+        may_restart = ((is_quorate or view.keeps_grants) and view.is_current) or unit in view.claimed
+        if has_job or not (may_restart and view.observed(unit).is_up):
             return
         if not spec.is_exclusive:
             self._recover_instance(spec, reason)

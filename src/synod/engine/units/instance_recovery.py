@@ -22,8 +22,9 @@ from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model.commands import SKIPPED, Desired
 from synod.model.rows import FailCount, Row
+from synod.model.spec import UnitSpec
 from synod.model.transaction import Transaction
-from synod.model.unit_recovery import after_pause, counted, pause_usec
+from synod.model.unit_recovery import after_pause, counted, long_pause_usec, pause_usec
 from synod.model.unit_state import LocalUnit, hold_of
 
 
@@ -47,6 +48,9 @@ class _Record:
     loss: str = ""
     """Why the present run counts as failed, whatever PID 1 will show."""
     rules_out_node: bool = False
+    ruled_out_until: int = 0
+    """Until when a floating unit prefers any other node, in monotonic microseconds."""
+    times_ruled_out: int = 0
 
 
 class InstanceRecovery:
@@ -75,6 +79,10 @@ class InstanceRecovery:
         """Whether the next start of an instance has to wait."""
         return unit in self._pauses
 
+    def ruled_out_until(self, unit: UnitName) -> int:
+        """Return until when a floating unit avoids this node, in monotonic microseconds, or 0."""
+        return self._records[unit].ruled_out_until if unit in self._records else 0
+
     def is_lost(self, unit: UnitName) -> bool:
         """Whether an instance that is not down yet will be started again."""
         return unit in self._records and bool(self._records[unit].loss)
@@ -83,7 +91,8 @@ class InstanceRecovery:
         """Forget the failures of these units, or of all, and end their pauses."""
         for unit in list(self._records) if units is None else units:
             if unit in self._records:
-                self._records[unit].fail_count = None
+                record = self._records[unit]
+                record.fail_count, record.ruled_out_until, record.times_ruled_out = None, 0, 0
             if self._pauses.pop(unit, None) is not None:
                 self._view.outbox.enqueue([unit])
 
@@ -113,7 +122,7 @@ class InstanceRecovery:
         record, hold = self._record(row), hold_of(unit)
         restarts, reason = self._fail_counts.take_restarts(unit)
         if restarts:
-            self._fail_counts.add(unit, restarts, reason)
+            self._count_restarts(row, record, restarts, reason)
         if not seen.is_gone or view.jobs.is_being_started(unit):
             self._follow_run(record, seen)
             return False
@@ -144,6 +153,25 @@ class InstanceRecovery:
         if is_allowed and not is_stopped:
             self._count(row, record, losses.end_reason(seen), rules_out_node=False)
         return is_stopped or is_allowed
+
+    def _count_restarts(self, row: Row, record: _Record, restarts: int, reason: str) -> None:
+        """Count systemd's restarts. They cause no pause, but a floating unit leaves at its FailureLimit=."""
+        now, spec = self._view.now, row.spec
+        self._fail_counts.add(row.unit, restarts, reason)
+        if spec is None or not spec.is_floating:
+            return
+        fail_count = record.fail_count if now < record.failed_at + spec.failure_expire_usec else None
+        count = restarts + (fail_count.count if fail_count is not None else 0)
+        record.fail_count, record.failed_at = FailCount(count=count, reason=reason), now
+        if count >= spec.failure_limit:
+            self._rule_out(spec, record)
+
+    def _rule_out(self, spec: UnitSpec, record: _Record) -> None:
+        """Keep a floating unit away for a time that grows, because each return interrupts its group."""
+        if record.ruled_out_until <= self._view.now:
+            record.times_ruled_out += 1
+        span = long_pause_usec(record.times_ruled_out - 1, spec.failure_expire_usec)
+        record.ruled_out_until = self._view.now + min(span, spec.failure_expire_usec)
 
     def _follow_run(self, record: _Record, seen: LocalUnit) -> None:
         is_running = not seen.is_down or self._view.jobs.is_being_started(seen.unit)
@@ -179,6 +207,9 @@ class InstanceRecovery:
             pause = pause_usec(fail_count.retries)
             self._pauses[unit], fail_count = Usec(view.now + pause), after_pause(fail_count)
             when = f" in {format_span(pause)}"
+            if spec.is_floating:
+                self._rule_out(spec, record)
+                when = f" on another node, or here{when}"
         record.fail_count, record.failed_at, record.rules_out_node = fail_count, view.now, False
         self._fail_counts.add(unit, 1, reason)
         when = " when the cluster manages it again" if row.is_left_alone else when

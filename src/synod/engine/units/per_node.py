@@ -151,14 +151,14 @@ class PerNodeController:
         must_stop = is_stopped and row.revision > handled
         is_open = may_be_here and not must_stop and self._start_check.may_start(unit, is_running=is_running)
         own = self._view.specs[unit]
-        if own.is_exclusive or (seen.is_down and self._is_limited_elsewhere(unit)):
+        if own.is_placed or (seen.is_down and self._is_limited_elsewhere(unit)):
             # If this node's own annotation limits the instances, even an automatic restart waits for a
             # grant.
             is_open = False
         if self._view.is_booting and row.desired is Desired.STOPPED and seen.is_down:
             is_open = False  # PID 1 may have yet to start the enabled units
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
-        if self._view.is_current and not seen.is_unclear:
+        if self._view.may_act_on(unit) and not seen.is_unclear:
             self._update_stopped_by(unit, seen)
             self._recover(unit, handled)
             may_start = is_open and unit not in self._suspended and self._start_check.may_start(unit)
@@ -200,7 +200,8 @@ class PerNodeController:
 
     def _may_be_here(self, unit: UnitName) -> bool:
         spec, here = self._view.spec(unit), self._view.state.nodes.get(self._view.me)
-        return bool(spec and here and not barred(spec, here) and self._view.is_current)
+        is_allowed = spec is not None and here is not None and not (spec.is_floating or barred(spec, here))
+        return is_allowed and self._view.may_act_on(unit)
 
     def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
         """Open or close a gate. The gate of a unit with Conflicts= opens for one run at a time."""

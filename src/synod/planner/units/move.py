@@ -15,6 +15,7 @@ from synod.model.commands import Desired, MoveUnit, NodeState
 from synod.model.rows import Row
 from synod.model.state import ClusterState
 from synod.model.transaction import PROVIDERS_LEVEL
+from synod.planner.units import floating
 from synod.planner.units.groups import refusals
 from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer
@@ -27,10 +28,12 @@ def plan_move(
 
     ``unit`` has a row. With ``node`` None, the target is the best of the other nodes.
     """
-    if not _is_single(state.rows[unit]):
+    if not (_is_single(state.rows[unit]) or state.rows[unit].is_floating):
         return f"'{unit}' cannot be moved: it does not have Instances=1; drain a node instead"
     if node is not None and (node not in state.nodes or state.nodes[node].state is NodeState.LEFT):
         return f"'{node}' is not a node of this cluster"
+    if state.rows[unit].is_floating:
+        return floating.plan_move(state, unit, node, reachable)
     group = _group(state, unit)
     coming = [row for row in group if node not in row.staying_on]
     along = tuple(row.unit for row in group[1:])

@@ -61,7 +61,7 @@ def is_asked_for(state: ClusterState, row: Row) -> bool:
     """Whether a unit should run, and is not stopped because of another unit."""
     if row.spec is None or stopping_cause(state.rows, row.unit) is not None:
         return False
-    return row.is_wanted or (not row.spec.is_exclusive and row.desired is None)
+    return row.is_wanted or (not row.spec.is_placed and row.desired is None)
 
 
 def on_node(
@@ -133,7 +133,7 @@ def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
     if node.state is not NodeState.ONLINE:
         yield (suggestions.bring_back(node),)
     stays = row.is_left_alone and row.grant_on(node.name) is not None
-    if node.is_drained and spec.is_exclusive and not stays:
+    if node.is_drained and spec.is_placed and not stays:
         yield (suggestions.undrain(node.name),)
     if node.role is RequestedRole.WITNESS:
         yield ()

@@ -22,6 +22,7 @@ from synod.model import adoption
 from synod.model.commands import AlarmKind, NodeState
 from synod.model.rows import barred
 from synod.model.state import ClusterState
+from synod.planner.units.floating import expected_node
 from synod.planner.units.placer import Placer
 from synod.planner.whatif.blockers import (
     Ways,
@@ -257,6 +258,8 @@ def _places(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> l
     """List the sites on which a unit runs or is about to run."""
     row = state.rows[unit]
     online = [state.nodes[name] for name in sites if state.nodes[name].state is NodeState.ONLINE]
+    if row.is_floating:
+        return [node.name for node in online if row.is_wanted and node.name == expected_node(state, unit)]
     if row.spec is None or row.spec.is_exclusive:
         return [node.name for node in online if row.grant_on(node.name) is not None]
     return [

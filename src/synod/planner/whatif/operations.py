@@ -19,6 +19,7 @@ from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.constraints import stands_in_the_way
+from synod.planner.units.floating import expected_node
 from synod.planner.units.move import plan_move
 from synod.planner.units.plan import Decision, Withdrawal
 from synod.planner.whatif.dry_run import say, settle
@@ -114,6 +115,8 @@ class _Prediction:
 
     def _unrevoked(self, row: Row) -> tuple[NodeName, ...]:
         """List the running instances that the log does not end."""
+        if row.is_floating and row.is_wanted:
+            return tuple(node for node in self._before[row.unit] if node in self._placed(row))
         if row.is_per_node:
             return () if self._is_requested(row, Desired.STOPPED) else self._before[row.unit]
         old = [grant.node for grant in row.grants.values() if grant.epoch <= self._applied]
@@ -159,6 +162,9 @@ class _Prediction:
     def _placed(self, row: Row) -> list[NodeName]:
         """List the nodes that start a unit once its providers are up."""
         nodes, spec = self._state.nodes, self._specs[row.unit]
+        if row.is_floating:
+            node = expected_node(self._state, row.unit) if row.is_wanted else None
+            return [] if node is None else [node]
         if not row.is_per_node:
             return [name for name in row.staying_on if nodes[name].state is NodeState.ONLINE]
         if row.lacks or self._is_requested(row, Desired.STOPPED):

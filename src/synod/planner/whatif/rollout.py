@@ -154,6 +154,8 @@ def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
         return "it is no longer annotated: running instances keep running, outside the cluster's control"
     if conflict := adoption.conflict(row, state.nodes, state.specs):
         return conflict
+    if row.is_floating:
+        return "it stays where it is" if row.running_on else "the nodes elect its node at its next start"
     if not row.spec.is_exclusive:
         return "the instances on all nodes are left unchanged"
     now, later = _homes(state)[unit], _after_a_start(state, unit, here)

@@ -111,7 +111,7 @@ def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = Fa
         ((*spec.wants, *spec.upholds, *spec.requires_any), mirror_of, wants),
         (spec.binds_to, bound_of, requires),
     ):
-        for name in names:
+        for name in () if spec.is_floating else names:
             found.append(mirror(name))
             if name in spec.after and mirror(name) not in after:
                 after.append(mirror(name))
