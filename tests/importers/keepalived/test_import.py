@@ -67,7 +67,10 @@ def test_the_priority_of_a_single_file_is_an_attribute(capsys: pytest.CaptureFix
     FILE.write_text(instance("priority 7"))
     assert run([*IMPORT, str(FILE), "--to", "."]) == 0
     assert capsys.readouterr().out.startswith('synodctl set-attribute "$(hostname -s)" vrrp-v 7\n')
-    assert "[X-Synod]\nPrefer=@vrrp-v:1\n" in Path("etc/systemd/system/vrrp-v.target").read_text()
+    assert (
+        "[X-Synod]\nAllowOverlap=yes\nPrefer=@vrrp-v:1\n"
+        in Path("etc/systemd/system/vrrp-v.target").read_text()
+    )
 
 
 MEANINGS = {

@@ -25,6 +25,8 @@ _RETRY_SEC: Final = 20
 """How long a node is ruled out after an unweighted check has failed; the same as in synod-address@."""
 _WEIGHTED_RETRY_SEC: Final = 60
 """The same for a weighted check. It is longer because each new attempt moves an address that is up."""
+_OVERLAP: Final = "AllowOverlap=yes"
+"""As in VRRP, a node takes over when it hears no other, without a quorum or a proof."""
 _SERVICE: Final = ("[Service]", "Type=oneshot", "RemainAfterExit=yes")
 
 
@@ -82,9 +84,13 @@ class _Group:
         for (name, is_weighted), by_node in checks.items():
             if is_weighted and self._weigh(by_node):
                 self._check(f"weighted-{name}", by_node)
-        lines = [*self._head("Virtual Router"), "[X-Synod]", *self._placement()]
+        lines = [*self._head("Virtual Router"), "[X-Synod]", _OVERLAP, *self._placement()]
         lines += [f"{key}={unit}" for key in ("Wants", "Before") for unit in self.members]
         self._file(self.target, lines)
+        what = f"{self.name}: gets {_OVERLAP}, so as with keepalived a partition can leave it on two nodes"
+        self.result.changed.append(
+            self.first.at.remark(what, "to rule that out, remove the key from its units")
+        )
         self.result.commands.append(f"synodctl start {self.target}")
 
     def _placement(self) -> list[str]:
@@ -224,7 +230,7 @@ class _Group:
         """Add a unit to the group, and return its annotation."""
         self.members.append(unit)
         last = self.chain[-1]
-        return ["[X-Synod]", f"Requires={last}", f"After={last}", f"ColocateWith={self.target}"]
+        return ["[X-Synod]", _OVERLAP, f"Requires={last}", f"After={last}", f"ColocateWith={self.target}"]
 
     def _head(self, title: str) -> list[str]:
         description = f"Description={title} {self.name.removeprefix('vrrp-')}"
