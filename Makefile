@@ -168,10 +168,10 @@ CIBS := ../shared/peers/pacemaker-scheduler/xml
 bench-import: host ## count the resources in CIBS= that import cib translates without a hand-written line (a minute)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --output $(BUILD)/bench $(CIBS)
 
-# make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash, fenced and promotion.
+# make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash, fenced, promotion and pair.
 # With CIBS=DIR it also reports the percentage of bench-import.
 KEYS :=
-bench-failover: charts deb ## measure failovers, promotions and planned moves, compared with Pacemaker (16 minutes)
+bench-failover: charts deb ## measure failovers, promotions and planned moves, compared with Pacemaker and keepalived (19 minutes)
 	@tools/host-setup python3-psycopg2
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(filter command,$(origin CIBS)),--cibs $(CIBS)) \

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from bench import cib_import
-from bench.failover import move, trial
+from bench.failover import move, pair, trial
 from bench.failover.figures import (
     ADDRESS_START,
     CRASH,
@@ -29,6 +29,7 @@ from bench.failover.figures import (
     FENCED_ADDRESS,
     MOVE,
     MOVE_OVERHEAD,
+    PAIR,
     PLAIN,
     PROMOTION,
     UNFENCED,
@@ -48,7 +49,7 @@ from harness.witness.copies import Overlap, overlaps
 from synod.base.errors import SynodError
 from synod.lab import rootfs
 
-_KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED, PROMOTION)
+_KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED, PROMOTION, PAIR)
 _REASON_CHARACTERS_MAX: Final = 160
 _NOTES: Final = """\
 Runs alternate on one machine. The clock starts when the node's link goes down or the process is killed; a
@@ -56,7 +57,9 @@ unit is active when PID 1 of its node says so. The client asks for the address e
 synod has its default settings, and synod_fast has LeaseSec=5s. The killed service has a dependent, also
 under plain systemd, and both are killed at the same phases of systemd's timers.
 The clock of a move starts before the administrator's command is executed.
-A promotion uses pgsqlms and the fence device, on Debian 13. Its client tries the address every 20 ms."""
+A promotion uses pgsqlms and the fence device, on Debian 13. Its client tries the address every 20 ms.
+A pair has two machines and one address, with AllowOverlap=yes or under keepalived. The power losses are
+spread over the second between two of keepalived's advertisements."""
 _NOTES_OF_PACEMAKER: Final = f"""\
 Without a fence device Pacemaker runs with stonith-enabled=false: it has no proof that a silent node is dead,
 and one that is only cut off keeps its copy. Synod waits until the node's watchdog must have ended the copy.
@@ -97,7 +100,7 @@ class Bench:
             if isinstance(system, Ours):
                 self.waits.append(jobs.waits(jobs.read_jobs(system.cluster, GROUP, begin), begin))
                 self.figures.add(MOVE_OVERHEAD, system.name, sum(self.waits[-1].values()))
-            self._print_progress(number, MOVE, system.name, seconds)
+            self.print_progress(number, MOVE, system.name, seconds)
             if number == self.rounds - 1:
                 system.stop_group()
 
@@ -114,7 +117,7 @@ class Bench:
             if isinstance(system, Ours):
                 self.figures.add(ADDRESS_START, system.name, trial.last_start(system, ADDRESS_UNIT))
             self.led[system.name] = self.led.get(system.name, 0) + outage.led
-            self._print_progress(number, measure, system.name, outage.pair, "it led" if outage.led else "")
+            self.print_progress(number, measure, system.name, outage.pair, "it led" if outage.led else "")
 
         self.in_turn(lose_power)
 
@@ -130,7 +133,7 @@ class Bench:
             on_timer = number / self.rounds * TIMER_SEC
             seconds = trial.kill_process(system, phases.get(system.name, []), float(MONITOR_SEC), on_timer)
             self.figures.add(CRASH, system.name, seconds)
-            self._print_progress(number, CRASH, system.name, seconds)
+            self.print_progress(number, CRASH, system.name, seconds)
             if isinstance(system, Ours):
                 holder = system.holder()
                 system.cluster.ok(holder, "systemctl", "start", PLAIN_APP)
@@ -145,7 +148,7 @@ class Bench:
             assert isinstance(system, Database)
             seconds, led = system.lose_primary()
             self.figures.add(PROMOTION, system.name, seconds)
-            self._print_progress(number, PROMOTION, system.name, seconds, "it led" if led else "")
+            self.print_progress(number, PROMOTION, system.name, seconds, "it led" if led else "")
             if number < self.rounds - 1:
                 system.rebuild_standby()
 
@@ -166,9 +169,10 @@ class Bench:
                     self.trouble = str(error)
                     print(f"{system.name} drops out: {error}", flush=True)
 
-    def _print_progress(
+    def print_progress(
         self, number: int, measure: Measure, system: str, seconds: float, note: str = ""
     ) -> None:
+        """Print a measurement at once."""
         text = f"round {number + 1} of {self.rounds}: {measure.name:<9} {system:<10} {seconds:7.3f} s"
         print(f"{text}  {note}".rstrip(), flush=True)
 
@@ -187,12 +191,14 @@ def _measure(options: argparse.Namespace) -> int:
     begin, keys = time.monotonic(), command.select(_KEYS, options.keys, "key")
     bench = Bench(rounds=options.rounds, imported=cib_import.count(options.cibs) if options.cibs else {})
     absence, doubles = "", {}
-    if any(key is not PROMOTION for key in keys):
+    if any(key not in (PROMOTION, PAIR) for key in keys):
         if absence := _absence_of_pacemaker(options.release):
             print(f"Pacemaker is not measured: {absence}", flush=True)
         doubles = _measure_units(bench, keys, options, has_pacemaker=not absence)
     if PROMOTION in keys and not absence:  # the package of pgsqlms depends on Pacemaker
         _measure_promotions(bench, options)
+    if PAIR in keys:
+        _measure_pairs(bench, options)
     return _report(bench, doubles, absence, options.output, time.monotonic() - begin)
 
 
@@ -243,6 +249,26 @@ def _measure_promotions(bench: Bench, options: argparse.Namespace) -> None:
             stack.callback(save_journals, bench.systems[-1])
         bench.in_turn(lambda system, _: system.set_up(), rounds=1)
         bench.promotions()
+
+
+def _measure_pairs(bench: Bench, options: argparse.Namespace) -> None:
+    """Boot two machines for Synod and two for keepalived, and let each pair lose its holder, in turn."""
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
+        ours = boot(pair.OurPair.lab_name, 2, release=options.release, deb=options.deb)
+        theirs = boot(pair.KeepalivedPair.lab_name, 2, release=options.release, packages=pair.PACKAGES)
+        pairs = [
+            kind(stack.enter_context(lab), scratch / kind.name)
+            for kind, lab in ((pair.OurPair, ours), (pair.KeepalivedPair, theirs))
+        ]
+        for one in pairs:
+            one.set_up()
+            stack.enter_context(one.start_client())
+        for number in range(bench.rounds):
+            for one in pairs:
+                seconds = one.lose_power((number + 0.5) / bench.rounds)
+                bench.figures.add(PAIR, one.name, seconds)
+                bench.print_progress(number, PAIR, one.name, seconds)
 
 
 def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, output: Path, took: float) -> int:

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The measures of bench-failover. A ratio is Pacemaker's median divided by Synod's: above 1, Synod wins.
 
-Only ``crash_vs_systemd`` is Synod's median divided by that of plain systemd.
+``pair_vs_keepalived`` has keepalived's median instead. Only ``crash_vs_systemd`` is the other way round:
+Synod's median divided by that of plain systemd.
 """
 
 import statistics
@@ -13,6 +14,7 @@ from harness.results import OURS, Comparison, Measure, last_line, rounded
 PEER: Final = "pacemaker"
 FAST: Final = "synod_fast"
 """Synod with LeaseSec=5s."""
+KEEPALIVED: Final = "keepalived"
 PLAIN: Final = "systemd"
 """A unit that no cluster manages."""
 
@@ -41,6 +43,9 @@ MOVE_OVERHEAD: Final = Measure(
 PROMOTION: Final = Measure(
     name="promotion", text="power loss of a primary -> write succeeds", unit="s", goal="ratio of 2 or more"
 )
+PAIR: Final = Measure(
+    name="pair", text="power loss in a pair -> client served", unit="s", goal="ratio of 1 or more"
+)
 
 
 class Figures(Comparison):
@@ -58,9 +63,10 @@ class Figures(Comparison):
         MOVE,
         MOVE_OVERHEAD,
         PROMOTION,
+        PAIR,
     )
-    systems = (OURS, FAST, PEER, PLAIN)
-    baseline, compared = OURS, (PEER,)
+    systems = (OURS, FAST, PEER, KEEPALIVED, PLAIN)
+    baseline, compared = OURS, (PEER, KEEPALIVED)
     summaries = ("median", "max")
     show = "{:.3f}".format
     ratio_format = "{:.1f} x"
@@ -72,6 +78,7 @@ class Figures(Comparison):
         ratios = self.ratios((FENCED, UNFENCED, CRASH, MOVE, PROMOTION), 3)
         ratios |= {f"{one.name}_fast": self._quotient(one, PEER, FAST) for one in (FENCED, UNFENCED)}
         ratios["crash_vs_systemd"] = self._quotient(CRASH, OURS, PLAIN)
+        ratios["pair_vs_keepalived"] = self._quotient(PAIR, KEEPALIVED, OURS)
         return last_line("failover", flat, ratios)
 
     def _quotient(self, measure: Measure, dividend: str, divisor: str) -> float | None:

@@ -9,7 +9,9 @@ from bench.failover.figures import (
     CRASH,
     FAST,
     FENCED,
+    KEEPALIVED,
     OURS,
+    PAIR,
     PEER,
     PLAIN,
     UNFENCED,
@@ -51,6 +53,7 @@ def test_the_last_line_is_one_object_with_all_ratios(figures):
             "unfenced_fast": None,
             "promotion": None,
             "crash_vs_systemd": 2.0,
+            "pair_vs_keepalived": None,
         },
         "figures": {
             "fenced_synod_median_s": 2.0,
@@ -70,6 +73,12 @@ def test_the_short_lease_has_ratios_of_its_own(figures):
     figures.add(FENCED, FAST, 0.8)
     ratios = json.loads(figures.result({}))["ratios"]
     assert (ratios["fenced"], ratios["fenced_fast"]) == (5.0, 12.5)
+
+
+def test_a_shorter_gap_than_that_of_keepalived_is_a_ratio_above_one(figures):
+    figures.add(PAIR, OURS, 2.0)
+    figures.add(PAIR, KEEPALIVED, 3.0)
+    assert json.loads(figures.result({}))["ratios"]["pair_vs_keepalived"] == 1.5
 
 
 def test_the_table_has_a_line_for_what_was_measured(figures):
