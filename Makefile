@@ -263,7 +263,7 @@ faults-storage: containers host deb ## inject 56 faults under iSCSI, NFS and DRB
 # make faults-pair ROWS=devices,witness KINDS=power,split selects rows and columns of the table in synod-quorum(7).
 ROWS :=
 .PHONY: faults-pair
-faults-pair: containers host deb ## play the table of synod-quorum(7): each fault on each of two machines (10 minutes)
+faults-pair: containers host deb ## play the table of synod-quorum(7): each fault on each of two machines (an hour)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.pair --rows "$(ROWS)" --kinds "$(KINDS)" --release $(RELEASE) \
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-pair
 

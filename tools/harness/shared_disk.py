@@ -44,7 +44,7 @@ def connect(machines: Cluster) -> Cluster:
             iscsi.login(pair, node, ARRAY, lun)
         # In this kernel the default is 1, unlike in Debian's others.
         pair.lab.write(node, "/etc/modprobe.d/softdog.conf", "options softdog nowayout=0\n")
-        for file in _EXAMPLE.glob("*.[ft]*"):
+        for file in _EXAMPLE.glob("*.fence"):
             pair.lab.write(node, f"{COPY}/{file.name}", _with_disks(pair, file.read_text()))
 
     at_once(prepare, PAIR)

@@ -473,7 +473,7 @@ class Daemon:
             if pairs.setup_of(node.state) is not pairs.PLAIN or not self._paths.fence_configured.exists():
                 break
             await asyncio.sleep(GUARD_SEC)
-        setup = pairs.setup_of(node.state)
+        setup = pairs.setup_of(node.state, watches_disk=self._paths.fence_disk.exists())
         return pairs.describe(setup) if setup else []
 
     def _check_same_cluster(self, token: str) -> None:

@@ -34,7 +34,7 @@ class SimulatedPair:
         self.cut(())
         world.form()
         self.settle()
-        assert pairs.setup_of(state(world)) is setup
+        assert pairs.setup_of(state(world), watches_disk=setup is pairs.DISK) is setup
         assert systemctl(world, NODES[0], "start", "db").status == 0
 
     def process(self) -> Process | None:
@@ -78,8 +78,9 @@ class SimulatedPair:
         for link in links:
             if OUTSIDE not in link:
                 self.world.network.cut(*link)
-        for node in NODES if self.setup is pairs.DEVICES else ():
-            self.world[node].devices[other(node)] = "unreachable" if (node, OUTSIDE) in links else "works"
+        for node in NODES if self.setup in (pairs.DEVICES, pairs.DISK) else ():
+            is_cut = (node, OUTSIDE) in links and self.setup is pairs.DEVICES  # a disk has its own path
+            self.world[node].devices[other(node)] = "unreachable" if is_cut else "works"
 
     def crash(self, node: str) -> None:
         self.world[node].services.crash(DB)

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make faults-pair``: plays the table of synod-quorum(7) on real nodes, with the default settings.
 
-The rows run side by side. Each keeps its lab for as long as its trials are good; the journals of any other
-trial are saved in the output directory. Prints a table and, last, one JSON object. The exit status is 1 if
-two copies ran at once, both machines were off, or an outcome differs from the table.
+The rows of containers run side by side, and then those with a disk, whose kernels need all processors. Each
+keeps its lab for as long as its trials are good; the journals of any other trial are saved in the output
+directory. Prints a table and, last, one JSON object. The exit status is 1 if two copies ran at once, both
+machines were off, or an outcome differs from the table.
 """
 
 import argparse
@@ -61,8 +62,9 @@ def _record(options: argparse.Namespace) -> int:
     steps = schedule([kind.fault for kind in kinds])
     with ThreadPoolExecutor() as pool:
         try:
-            runs = [pool.submit(_play_row, row, steps, options) for row in rows]
+            runs = [pool.submit(_play_row, row, steps, options) for row in rows if not row.method]
             trials = [trial for run in runs for trial in run.result()]
+            trials += [trial for row in rows if row.method for trial in _play_row(row, steps, options)]
         finally:
             steps.clear()  # after an interruption, each row ends with its present trial
     print("", *table(_COLUMNS, map(_cells, trials)), sep="\n")

@@ -14,6 +14,7 @@ from typing import Final
 
 from faults.pair.trial import Process
 from faults.pair.verdict import NODES, WITNESS, other
+from harness import packages, shared_disk
 from harness.cluster import Cluster, boot
 from harness.witness import stamps
 from synod.engine.status import pairs
@@ -42,11 +43,14 @@ class Row:
     machines: tuple[str, ...] = NODES
     equip: Callable[[Cluster], None] = lambda _: None
     """Runs before the cluster is formed."""
+    method: str = ""
+    """A key of ``shared_disk.METHODS``. The nodes then have kernels, and a third one exports the disks."""
 
 
 ROWS: Final = (
     Row(name="plain", setup=pairs.PLAIN),
     Row(name="devices", setup=pairs.DEVICES, equip=lambda cluster: fence.install(cluster.lab)),
+    *(Row(name=method, setup=pairs.DISK, method=method) for method in shared_disk.METHODS),
     Row(name="witness", setup=pairs.WITNESS, machines=(*NODES, WITNESS)),
 )
 
@@ -55,18 +59,14 @@ class Testbed:
     """A ``trial.Pair`` of real nodes."""
 
     def __init__(self, cluster: Cluster, row: Row) -> None:
-        """Form the cluster and start the unit. Raises LabError unless ``join`` prints this row."""
+        """Form the cluster and start the unit. Raises LabError."""
         self.cluster, self.setup, self.machines = cluster, row.setup, row.machines
         self._lab = lab = cluster.lab
-        row.equip(cluster)
-        first, printed = NODES[0], ""
-        cluster.ok(first, "synodctl", "init", "--name", "pair", "--address", lab.state.address(first))
-        for node in row.machines[1:]:
-            role = "witness" if node == WITNESS else "automatic"
-            token = cluster.request(first, "token")["token"]
-            printed = lab.exec(node, ("synodctl", "join", first, "--token", token, "--role", role)).stderr
-        if f"'{row.setup.title}'" not in printed:
-            raise LabError(f"join has not printed the row '{row.setup.title}', but: {printed!r}")
+        first = NODES[0]
+        if row.method:
+            self.cluster = cluster = shared_disk.form_pair(cluster, row.method)
+        else:
+            self._form(row)
         for node in NODES:
             stamps.install(lab, node)
         cluster.write_units({UNIT: _UNIT_FILE}, NODES)
@@ -74,10 +74,22 @@ class Testbed:
         cluster.ok(first, "synodctl", "start", "--wait", UNIT)
         self.settle()
 
+    def _form(self, row: Row) -> None:
+        """Raises LabError unless ``join`` prints this row."""
+        cluster, lab, first, printed = self.cluster, self._lab, NODES[0], ""
+        row.equip(cluster)
+        cluster.ok(first, "synodctl", "init", "--name", "pair", "--address", lab.state.address(first))
+        for node in row.machines[1:]:
+            role = "witness" if node == WITNESS else "automatic"
+            token = cluster.request(first, "token")["token"]
+            printed = lab.exec(node, ("synodctl", "join", first, "--token", token, "--role", role)).stderr
+        if f"'{row.setup.title}'" not in printed:
+            raise LabError(f"join has not printed the row '{row.setup.title}', but: {printed!r}")
+
     def process(self) -> Process | None:
         """Return the newest process that still writes timestamps."""
-        since = time.monotonic() - _FRESH_SEC
-        running = [copy for copy in stamps.copies(self._lab, UNIT, monotonic=True) if copy.until > since]
+        since = time.time() - _FRESH_SEC  # nodes with their own kernels share only the time of day
+        running = [copy for copy in stamps.copies(self._lab, UNIT) if copy.until > since]
         return Process(running[-1].node, running[-1].run) if running else None
 
     def boot_of(self, machine: str) -> int | None:
@@ -86,7 +98,7 @@ class Testbed:
 
     def count_overlaps(self) -> int:
         """Compare the timestamps of all processes."""
-        return len(stamps.overlaps(stamps.copies(self._lab, UNIT, monotonic=True)))
+        return len(stamps.overlaps(stamps.copies(self._lab, UNIT)))
 
     def wait(self, seconds: float, until: Callable[[], object] = lambda: False) -> None:
         """Sleep, and poll the condition."""
@@ -112,6 +124,8 @@ class Testbed:
             return self.cluster.is_settled() and set(votes) == {len(self.machines)}
 
         self.cluster.wait(is_complete, "all nodes are online and vote", _WAIT_SEC, poll=_POLL_SEC)
+        if self.setup is pairs.DISK:
+            shared_disk.wait_ready(self.cluster)
 
     def cut_power(self, machine: str) -> None:
         """Kill the machine."""
@@ -142,5 +156,7 @@ class Testbed:
 @contextlib.contextmanager
 def installed(row: Row, release: str, deb: Path) -> Iterator[Testbed]:
     """Boot the lab of a row for the time of a block."""
-    with boot(f"pair{row.name}", len(row.machines), release=release, deb=deb) as cluster:
+    kernels = {"kernel": True, "packages": packages.STORAGE, "setup": packages.only_daemons()}
+    count, options = (len(NODES) + 1, kernels) if row.method else (len(row.machines), {})
+    with boot(f"pair{row.name}", count, release=release, deb=deb, **options) as cluster:
         yield Testbed(cluster, row)

@@ -17,8 +17,8 @@ OUTSIDE: Final = "outside"
 """The place of the fence devices on the network."""
 HOLD_SEC: Final = 15
 """How long a node stays off: longer than the default lease."""
-START_SEC: Final = 15
-"""The further wait for a unit that is down."""
+START_SEC: Final = 35
+"""The further wait for a unit that is down. A takeover through a disk takes longest."""
 LATE_SEC: Final = 4
 """The wait for late effects after all nodes are back."""
 _REBOOTS_MAX: Final = 2

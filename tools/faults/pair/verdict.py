@@ -124,7 +124,7 @@ def differences(trial: Trial) -> list[str]:
 def _fenced(setup: Setup, step: Step, outcome: Outcome) -> tuple[set[str], set[str]]:
     """Return the running machines that must be ended, and those that may be."""
     if outcome is Outcome.FENCE:
-        return {step.idle}, {step.idle}
+        return {step.idle} if step.seconds >= CERTAIN_SEC else set(), {step.idle}
     has_devices = Outcome.FENCE in setup.outcomes.values()
     is_unplugged = step.fault is Fault.LINK and step.seconds > TOLERATED_SEC
     return set(), {step.victim} if has_devices and is_unplugged else set()

@@ -12,6 +12,8 @@ from synod.lab.cluster import Lab
 from synod.lab.machine import disk
 
 STAMPS = "/var/lib/copies"
+_ON_HOST = "/var/log/journal/copies"
+"""Of a node with its own kernel, the host sees only the journal's directory."""
 PERIOD_SEC = 0.02
 
 COPY = f"""#!/usr/bin/python3 -ISE
@@ -51,10 +53,13 @@ def install(lab: Lab, node: str) -> None:
     """Put the service's program on a node."""
     lab.write(node, "/usr/local/bin/copy", COPY)
     lab.exec(node, ["chmod", "755", "/usr/local/bin/copy"])
+    if lab.state.has_kernels:
+        lab.exec(node, ["sh", "-ec", f"mkdir -p {_ON_HOST}; ln -s {_ON_HOST} {STAMPS}; sync"])
 
 
 def _file(lab: Lab, node: str, unit: str) -> Path:
-    return disk(lab.state, node) / "upper" / STAMPS.lstrip("/") / unit
+    directory = _ON_HOST if lab.state.has_kernels else STAMPS
+    return disk(lab.state, node) / "upper" / directory.lstrip("/") / unit
 
 
 def last_write(lab: Lab, node: str, unit: str) -> float:
@@ -66,8 +71,8 @@ def last_write(lab: Lab, node: str, unit: str) -> float:
 def copies(lab: Lab, unit: str, *, monotonic: bool = False) -> list[Copy]:
     """List the runs of a unit on all nodes, in the order in which they began.
 
-    The times are of CLOCK_REALTIME, like the journal's. For a duration, ask for CLOCK_MONOTONIC, which the
-    nodes share with the host and which nobody can set.
+    The times are of CLOCK_REALTIME, like the journal's. For a duration, ask for CLOCK_MONOTONIC, which
+    containers share with the host and which nobody can set.
     """
     found: dict[tuple[str, str], list[float]] = {}
     for node in lab.state.nodes:

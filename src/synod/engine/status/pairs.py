@@ -54,12 +54,16 @@ def _setup(title: str, cells: str) -> Setup:
 
 PLAIN: Final = _setup("two machines", "MANUAL KEEP KEEP KEEP MOVE WAIT")
 DEVICES: Final = _setup("with devices", "MOVE MOVE FENCE KEEP MOVE WAIT")
+DISK: Final = _setup("with a disk", "MOVE FENCE FENCE FENCE MOVE WAIT")
 WITNESS: Final = _setup("with a witness", "MOVE MOVE KEEP STOP MOVE START")
-TABLE: Final = (PLAIN, DEVICES, WITNESS)
+TABLE: Final = (PLAIN, DEVICES, DISK, WITNESS)
 
 
-def setup_of(state: ClusterState) -> Setup | None:
-    """Return the row that applies to a cluster; None unless two nodes run units, with at most a witness."""
+def setup_of(state: ClusterState, *, watches_disk: bool = False) -> Setup | None:
+    """Return the row that applies to a cluster; None unless two nodes run units, with at most a witness.
+
+    ``watches_disk`` says that synod-fence-disk.service runs here. The log does not know a device's kind.
+    """
     members = [row for row in state.nodes.values() if row.state is not NodeState.LEFT]
     workers = [row for row in members if row.role is not RequestedRole.WITNESS]
     if len(workers) != PAIR or len(members) > PAIR + 1:
@@ -68,13 +72,15 @@ def setup_of(state: ClusterState) -> Setup | None:
         return None  # a satellite never votes, so it cannot continue alone
     if len(members) > PAIR:
         return WITNESS
-    return DEVICES if can_fence_each_other(workers) else PLAIN
+    if not can_fence_each_other(workers):
+        return PLAIN
+    return DISK if watches_disk else DEVICES
 
 
 def describe(setup: Setup) -> list[str]:
     """Return a row as lines for a terminal."""
     lines = [f"  {fault.value}: {outcome.value}." for fault, outcome in setup.outcomes.items()]
-    advice = "For a takeover without an administrator, add fence devices or a witness."
+    advice = "For a takeover without an administrator, add fence devices, a shared disk or a witness."
     return [
         f"The row '{setup.title}' in synod-quorum(7) applies to this cluster:",
         *lines,
