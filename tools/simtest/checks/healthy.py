@@ -84,7 +84,8 @@ class HealthyChecker(Checker):
     def is_calm(self, begin: int) -> bool:
         """Return whether no machine or link has had a fault after ``begin`` that may still have effects."""
         self._look()
-        return self._faulty_at <= begin or self._faulty_at + EXCUSE_USEC <= self._clock.now
+        last = max(self._faulty_at.values(), default=begin)
+        return last <= begin or last + EXCUSE_USEC <= self._clock.now
 
     def fenced(self, machine: Machine) -> None:
         """Raise ViolationError if a device switches a healthy machine off."""
