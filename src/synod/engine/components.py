@@ -237,6 +237,7 @@ class Components:
             voters=lambda: log_core.electors,
             is_quorate=lambda: log_core.quorate,
             is_needed=lambda: log.is_needed,
+            is_committing=lambda: log_core.last_index > log_core.commit_index,
             may_run_any=lambda: self.exclusive.may_run_any,
             may_watchdog_fire=lambda: self.watchdog.may_fire,
             stop_problem=self.stop_failures.problem,

@@ -161,6 +161,7 @@ class Departure:
         voters: Callable[[], tuple[NodeName, ...]],
         is_quorate: Callable[[], bool],
         is_needed: Callable[[], bool],
+        is_committing: Callable[[], bool],
         may_run_any: Callable[[], bool],
         may_watchdog_fire: Callable[[], bool],
         stop_problem: Callable[[UnitName], str],
@@ -171,6 +172,7 @@ class Departure:
         - ``hand_over`` transfers the leadership, if this node has it.
         - ``is_needed`` returns whether this node is one of two voters, and the other voter has no majority
           without it.
+        - ``is_committing`` returns whether the log has entries that are not committed yet.
         - ``may_run_any`` returns whether an exclusive unit may be running here.
         - ``stop_problem`` returns why a unit cannot be stopped, or "".
         - ``is_freeing_mount`` returns whether the users of a mount are being ended, or its stop is checked.
@@ -181,6 +183,7 @@ class Departure:
         self._voters = voters
         self._is_quorate = is_quorate
         self._is_needed = is_needed
+        self._is_committing = is_committing
         self._may_run_any = may_run_any
         self._may_watchdog_fire = may_watchdog_fire
         self._stop_problem = stop_problem
@@ -426,13 +429,18 @@ class Departure:
         return is_needed or self._must_renew() or self._must_pass_vote()
 
     def _must_pass_vote(self) -> bool:
-        """Whether the quorum would end with this voter, although a promotion or a demotion can save it."""
+        """Whether the quorum would end with this voter, although a promotion or a demotion can save it.
+
+        The leader's own list of voters includes a change that it has not sent yet.
+        """
         view, voters = self._view, self._voters()
         online = [row for row in self._peers_that_need_me() if row.state is NodeState.ONLINE]
         has_learner = any(row.name not in voters and row.voting_role.may_administer for row in online)
         is_one_too_many = 2 * sum(row.name in voters for row in online) == len(voters) > 0
         is_possible = replaces_voters(view.state) and view.now < self._vote_until and self._is_quorate()
-        return (has_learner or is_one_too_many) and is_possible
+        return (
+            has_learner or is_one_too_many or (view.is_leading and self._is_committing())
+        ) and is_possible
 
     def _must_renew(self) -> bool:
         """Whether a peer needs this vote to renew a ticket while its units stop (docs/safety.md, 3.15)."""
