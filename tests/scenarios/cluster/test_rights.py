@@ -300,7 +300,9 @@ def test_a_former_satellite_may_lead_a_node_that_replays_its_past() -> None:
     world.run(3 * SEC)
     assert synodctl(world, "a", requests.Remove(node=S)).status == 0
     admit(world, S, RequestedRole.VOTER)
-    assert voters(world) == (S,)
+    world["a"].stop_agent(is_restart=True)
+    world.run(5 * SEC)
+    assert world.leader().name == S
     admit(world, C, RequestedRole.AUTOMATIC)
     assert systemctl(world, "c", "start", "db").status == 0
     assert refusals(world, "c") == 0

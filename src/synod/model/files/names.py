@@ -19,6 +19,7 @@ _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
 _DAEMONS: Final = (
     "synod-bus.",
     "synod-fence-bus.",
+    "synod-fence-disk.",
     "synod-fenced.",
     "synod-groups.",
     "synod-hooks.",

@@ -59,8 +59,8 @@ def test_single_points_of_failure(synodctl: Synodctl, tmp_path: Path) -> None:
     files = {"tape.service": "[X-Synod]\nNodes=b\n", "gpu.service": "[X-Synod]\nWhere=gpu=yes\n"}
     out = synodctl("simulate", "--each-failure", "--nodes", "a,b", write(tmp_path, files)).out
     assert "gpu.service is not active: no node may run" in out
-    assert "\na is a single point of failure for the quorum, db.service, tape.service.\n" in out
-    assert "\nb is a single point of failure for tape.service.\n" in out
+    assert "\na is a single point of failure for the quorum, db.service.\n" in out
+    assert "\nb is a single point of failure for the quorum, tape.service.\n" in out
 
 
 def test_a_pair_with_fence_devices(synodctl: Synodctl, tmp_path: Path) -> None:

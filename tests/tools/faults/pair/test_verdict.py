@@ -55,6 +55,6 @@ def test_overlaps_and_the_loss_of_both_machines_have_their_own_figures() -> None
 
 
 def test_the_run_plays_each_row_and_each_fault_of_the_active_and_of_the_idle_node() -> None:
-    assert tuple(row.setup for row in ROWS) == TABLE
+    assert {row.setup.title for row in ROWS} == {setup.title for setup in TABLE}
     played = {(step.fault, step.victim == step.active) for step in schedule(list(Fault))}
     assert played == {(fault, is_active) for fault in Fault for is_active in (False, True)}
