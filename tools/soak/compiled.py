@@ -140,6 +140,15 @@ class _Shortcuts(ast.NodeTransformer):
             names.append(f"_{name}")
         return " | ".join(names) or word[0]
 
+    def visit_Compare(self, test: ast.Compare) -> ast.AST:
+        """Build the tuple of a membership test if it has a star: mypyc would unroll the test, and fail."""
+        self.generic_visit(test)
+        items = test.comparators[0]
+        has_star = isinstance(items, ast.Tuple) and any(isinstance(one, ast.Starred) for one in items.elts)
+        if has_star and isinstance(test.ops[0], ast.In | ast.NotIn):
+            test.comparators[0] = _expression(f"list({ast.unparse(items)})")
+        return test
+
     def visit_Call(self, call: ast.Call) -> ast.AST:
         """Make no union for isinstance(), and no copy of an empty dict."""
         text = ast.unparse(call)

@@ -253,7 +253,7 @@ class FloatingUnits:
         elif group.vacant_since is None:
             group.vacant_since = view.now
         holders = [*election.holders, *([view.me] if group.claim is Claim.HOLDING else [])]
-        if holders and floating.pin(view.state, group.specs) in {None, *holders}:
+        if holders and floating.pin(view.state, group.specs) in (None, *holders):
             group.is_requested = False
         is_deferring = group.vacant_since is None or view.now < group.vacant_since + DEFER_USEC
         is_allowed = group.claim is Claim.NONE and (group.is_requested or not view.state.is_paused)

@@ -74,7 +74,7 @@ def participants(state: ClusterState, units: Iterable[UnitName]) -> list[NodeNam
         for name in row.reports if row.spec is not None else ():
             if name in found or row.spec is None or not state.nodes[name].is_worker:
                 continue
-            is_running = row.observed.get(name, adoption.UNHEARD) not in {*DOWN_STATES, adoption.UNHEARD}
+            is_running = row.observed.get(name, adoption.UNHEARD) not in (*DOWN_STATES, adoption.UNHEARD)
             if is_running or not barred(row.spec, state.nodes[name]):
                 found[name] = None
     return list(found)
