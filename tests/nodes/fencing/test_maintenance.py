@@ -85,8 +85,9 @@ def test_the_removal_of_the_package_needs_an_answer(trio: Cluster) -> None:
 
 
 def test_a_forced_leave_does_not_run_a_start_that_was_waiting(trio: Cluster) -> None:
-    trio.wait(lambda: len(trio.status("node1")["voters"]) == 1, "a single voter is left")
-    (learner,) = {"node1", "node2"} - set(trio.status("node1")["voters"])
+    learner = "node2"
+    trio.ok("node1", "synodctl", "set-role", learner, "satellite")  # so that its units stop with its lease
+    trio.wait(lambda: trio.state("node1").nodes[learner].has_watchdog, "it has announced its watchdog")
     trio.lab.cut("node1", "node2")
     trio.wait(lambda: trio.systemctl(learner, "is-active", *UNITS) != 0, "its units have stopped")
     done = trio.run(learner, "synodctl", "leave")

@@ -54,12 +54,12 @@ def test_a_pair_a_witness_and_the_loss_of_either_node(trio: Cluster) -> None:
         install(trio.lab, WITNESS)
     place(trio, *PAIR)
     trio.ok("node1", "synodctl", "start", "--wait", "web.service")
-    # Refused as a failover pair, with the reason.
-    warning = "node1 and node2 are not a failover pair: if node1 fails, the cluster loses its quorum"
+    trio.wait(lambda: sorted(trio.status("node2")["voters"]) == list(PAIR), "both vote")
+    warning = "node1 and node2 are not a failover pair: if node1 or node2 fails, its units wait for"
     for node in PAIR:
         assert f"Warning: {warning}" in trio.ok(node, "synodctl", "status")
         shown = trio.ok(node, "synodctl", "bounds", "--no-legend").splitlines()
-        assert all("never" in line and "if node1 fails, the cluster loses" in line for line in shown)
+        assert all("never" in line and "a takeover from node1 or node2 needs" in line for line in shown)
     # One more, which runs nothing.
     token = trio.ok("node2", "synodctl", "token")
     trio.ok(WITNESS, "synodctl", "join", "node1", "--token", token, "--role", "witness")

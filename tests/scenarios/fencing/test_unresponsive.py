@@ -23,6 +23,7 @@ from tests.scenarios.helpers import (
     u,
     where,
     with_devices,
+    with_one_voter,
 )
 
 FOR_EVER = 3600 * SEC
@@ -136,7 +137,9 @@ def arrange(case: str) -> CheckedWorld:
         case "pinned per-node provider":
             return running("b", spec("disk", nodes="b", instances=None), requires="disk", after="disk")
         case "only voter":
-            return running("a", nodes="ab")
+            world = running("a", nodes="ab")
+            with_one_voter(world)
+            return world
     world = running("b", spec("kept", nodes="b", is_managed=False))
     if case == "Manage=no":
         assert synodctl(world, "a", StartUnits(unit=u("kept"), is_waiting=True)).status == 0
