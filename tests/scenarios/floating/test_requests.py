@@ -241,3 +241,7 @@ def test_a_plan_predicts_where_a_drain_takes_it() -> None:
     predicted = {one.unit: one.after for one in predict(copy, DrainNode(node=A, is_drained=True))}
     assert synodctl(world, "b", Drain(node=A, is_drained=True, is_waiting=True)).status == 0
     assert predicted == dict.fromkeys(world.specs, (serving(world),))
+
+
+def test_a_pair_with_only_floating_units_is_healthy() -> None:
+    assert problems(running("ab")) == ""

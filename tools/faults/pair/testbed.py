@@ -123,6 +123,8 @@ class Testbed:
             votes = (len(self.cluster.status(node).get("voters", ())) for node in self.machines)
             return self.cluster.is_settled() and set(votes) == {len(self.machines)}
 
+        if self.setup is pairs.DISK:
+            self.cluster.power_on(NODES)  # unlike a machine, a node of the lab stays off after a reset
         self.cluster.wait(is_complete, "all nodes are online and vote", _WAIT_SEC, poll=_POLL_SEC)
         if self.setup is pairs.DISK:
             shared_disk.wait_ready(self.cluster)

@@ -387,7 +387,9 @@ def _warnings(node: Node) -> list[str]:
         if row.role is not RequestedRole.WITNESS and row.state is not NodeState.LEFT
     )
     stuck = [name for name in running if not is_survived(node.state, name, node.log_core.voters)]
-    if len(running) < 2 or not stuck:
+    specs = [row.spec for row in node.state.rows.values() if row.spec is not None]
+    needs_no_quorum = any(one.is_floating for one in specs) and not any(one.is_exclusive for one in specs)
+    if len(running) < 2 or not stuck or needs_no_quorum:
         return []
     text = f"if {' or '.join(stuck)} fails, the cluster loses its quorum and cannot take over any units"
     if len(running) == PAIR:
