@@ -41,6 +41,7 @@ class LeavingNode:
             voters=lambda: (A, B) if self.is_voter else (B,),
             is_quorate=lambda: True,
             is_needed=lambda: False,
+            is_committing=lambda: False,
             may_run_any=lambda: self.may_run_any,
             may_watchdog_fire=lambda: False,
             stop_problem=lambda _: "",

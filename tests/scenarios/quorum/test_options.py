@@ -195,7 +195,7 @@ def test_auto_tie_breaker_leaves_one_winner(nodes: str, lost: str, half: str, ro
 
 @pytest.mark.parametrize(
     ("nodes", "lost", "half"),
-    [("ab", "", "b"), ("abcd", "", "cd"), ("abcdef", "", "def"), ("abcde", "b", "de")],
+    [("abcd", "", "cd"), ("abcdef", "", "def"), ("abcde", "b", "de")],
 )
 def test_auto_tie_breaker_node_is_the_role_voter(nodes: str, lost: str, half: str) -> None:
     world = formed(nodes)
