@@ -18,7 +18,7 @@ from synod.engine.protocol.requests import StartUnits
 from synod.log.protocol.two_node import partner
 from synod.log.raft.state import State
 from synod.model.commands import NodeState
-from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, state_of, u, where
+from tests.scenarios.helpers import MSEC, SEC, behave, spec, state, state_of, u, where, with_one_voter
 from tests.scenarios.quorum.clusters import formed, quorate, set_property, split, voters
 
 CLUSTERS = ("ab", "abc", "abcd", "abcde")
@@ -48,6 +48,8 @@ def running(case: str, fencing: str) -> CheckedWorld:
     nodes = "".join(sorted(case.replace("|", "")))
     specs = [spec(name, prefer=f"{name}:10") for name in nodes]
     world = formed(nodes, *specs, has_devices=fencing != "watchdog", seed=case)
+    if (nodes, fencing) == ("ab", "watchdog"):
+        with_one_voter(world)  # two voters use no watchdogs
     if fencing == "device":
         set_property(world, "FenceProof", "device")
     for name in nodes:

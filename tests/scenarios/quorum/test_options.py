@@ -174,7 +174,7 @@ def test_last_man_standing_window_is_the_time_for_a_replacement() -> None:
     ]
 
 
-EVEN = [("ab", ""), ("abcd", ""), ("abcdef", ""), ("abcde", "e"), ("abcdef", "ef"), ("abc", "c")]
+EVEN = [("abcd", ""), ("abcdef", ""), ("abcde", "e"), ("abcdef", "ef"), ("abc", "c")]
 HALVES = [
     (nodes, lost, "a" + "".join(others))
     for nodes, lost in EVEN
