@@ -189,7 +189,9 @@ class Scene:
         if not spec.is_managed:  # it also stays down with its node, even if it has yet to start there
             is_recent = self._is_confirmed_after(unit, history.node_lost_at)
             is_steady = history.is_undisturbed and self.requested_at(unit) >= history.rests[-1]
-            is_exposed = not is_recent or (spec.stops_without_quorum and not is_steady)
+            # A node that is cut off stops its instance, and is lost without a boot.
+            may_have_stopped = spec.stops_without_quorum or self.has_run(unit)
+            is_exposed = not is_recent or (may_have_stopped and not is_steady)
             return self._has_failed(unit) or is_exposed or self._may_be_left_behind(spec)
         return self._has_failed(unit) and not self.recovers(unit)
 
@@ -206,7 +208,7 @@ class Scene:
         return is_default and not self.may_be_batch(unit)
 
     def has_run(self, unit: UnitName) -> bool:
-        """Whether a oneshot has ended since its last start."""
+        """Whether an instance has ended since the last start of a unit."""
         return self._history.ended.get(unit, -1) >= self.requested_at(unit)
 
     def _ticket_obstacle(self, spec: UnitSpec) -> Verdict:
