@@ -30,6 +30,8 @@
     ansible_pipelining: true
     before: "{{ first.stdout | from_json }}"
     after: "{{ reply.stdout | from_json }}"
+    # One of two machines gives its vote up when it shuts down.
+    is_pair: "{{ before.nodes | rejectattr('state', 'eq', 'left') | map(attribute='role') | list == ['voter', 'voter'] }}"
     attempts: "{{ synod_wait_sec | default(300) | int // 2 }}"
   tasks:
     - name: Reboot the node if that is required
@@ -50,7 +52,7 @@
 
         - name: Check that the other voters are a majority
           ansible.builtin.assert:
-            that: before.voters | reject('eq', before.node) | list | length > before.voters | length / 2
+            that: is_pair or before.voters | reject('eq', before.node) | list | length > before.voters | length / 2
             fail_msg: "The quorum may depend on {{ before.node }}; see: synodctl quorum"
             quiet: true
 
@@ -74,7 +76,7 @@
               ansible.builtin.assert:
                 that:
                   - after.nodes | rejectattr('state', 'in', ['online', 'left']) | map(attribute='name') | list == [after.node]
-                  - after.voters | reject('eq', after.node) | list | length > after.voters | length / 2
+                  - is_pair or after.voters | reject('eq', after.node) | list | length > after.voters | length / 2
                   - after.health != 'critical' and not after.paused
                 fail_msg: "{{ after.problems | map(attribute='text') | join('; ') }}"
                 quiet: true

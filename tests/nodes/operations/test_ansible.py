@@ -236,3 +236,14 @@ def test_a_blank_machine_joins_although_it_is_listed_first(control: Control) -> 
     assert "The quorum may depend on node2" in control.refuses_to_reboot("--limit=node2")
     control.run("ansible-playbook", "cluster.yml")
     assert cluster.status("node1")["cluster_id"] == cluster_id
+
+
+def test_two_machines_reboot_in_turn(control: Control) -> None:
+    cluster, before = control.cluster, control.boot_ids()
+    cluster.ok("node3", "synodctl", "leave", "--yes")
+    cluster.ok("node1", "synodctl", "remove", "node3")
+    cluster.wait(lambda: sorted(cluster.status()["voters"]) == ["node1", "node2"], "both vote")
+    cluster.everywhere("touch", REQUEST)
+    control.run("ansible-playbook", "-i", "synod-inventory", "reboot.yml")
+    assert len(control.boot_ids() & before) == 1
+    assert len(cluster.active("hello.service")) == 1
