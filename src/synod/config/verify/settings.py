@@ -57,7 +57,7 @@ def pausable(view: View, virtualization: str) -> Iterator[Finding]:
     annotation = view.annotation(exclusive) if exclusive is not None else None
     if virtualization not in ("", "none") and annotation is not None:
         message = f"this node is a virtual machine ({virtualization}), and a lease does not cover its pauses"
-        hint = "give the node a fence device, and run: synodctl set-property FenceProof=device"
+        hint = "add a fence device that switches it off, and run: synodctl set-property FenceProof=device"
         yield at_annotation(annotation, "pausable-node", message, hint=hint)
 
 
