@@ -41,6 +41,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "fence_history": "/var/lib/synod-fence/history.json",
         "fence_seen_on": "/var/lib/synod-fence/seen-on.json",
         "admitted": "/run/synod/admitted",
+        "renewed": "/run/synod/renewed",
         "fence_disk": "/run/synod-fence-disk",
         "fence_disk_armed": "/run/synod-fence/disk-armed",
         "fence_disk_settled": "/run/synod-fence-disk/settled",

@@ -144,6 +144,11 @@ class Cluster:
             self._fail(TimedOutError(f"not within {timeout:g} s: {what}"))
         return time.monotonic() - begin
 
+    def stays(self, condition: Callable[[], object], what: str, seconds: float) -> None:
+        """Require that a condition holds for some time. ``what`` names it in the error."""
+        if process.wait_until(lambda: not condition(), timeout=seconds, poll=0.05):
+            self._fail(SynodError(f"not for {seconds:g} s: {what}"))
+
     def diagnostics(self) -> str:
         """Return the jobs, the cluster status and the end of the journal of every member that is on."""
         commands = (

@@ -23,6 +23,7 @@ from synod.engine.fencing.watchdog import WatchdogControl
 from synod.engine.jobs.desired_state import BootRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.protocol.effects import SetTicketWatchdog, SetWatchdog
+from synod.engine.protocol.events import FenceReported
 from synod.engine.protocol.messages import LeaseReply
 from synod.engine.sites.confirmation import Confirmation
 from synod.engine.sites.deadman import Deadman
@@ -177,8 +178,8 @@ def disarms_while_units_stop(patch: Patch) -> None:
 def believes_devices_that_fail(patch: Patch) -> None:
     report = Fencing.reported
 
-    def reported(self: Fencing, number: int, *, is_confirmed: bool, text: str, is_unknown: bool) -> None:
-        report(self, number, is_confirmed=True, text=text, is_unknown=False)
+    def reported(self: Fencing, event: FenceReported) -> None:
+        report(self, FenceReported(order=event.order, is_confirmed=True, text=event.text))
 
     patch.setattr(Fencing, "reported", reported)
 

@@ -41,6 +41,7 @@ from synod.engine.fencing.lease import Lease, LeaseTiming
 from synod.engine.fencing.lease_need import LeaseNeed
 from synod.engine.fencing.manual import ManualFencing
 from synod.engine.fencing.pause import PauseControl
+from synod.engine.fencing.silence import Silences
 from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.switch_off import SwitchOff
 from synod.engine.fencing.two_node import TieBreak
@@ -271,7 +272,8 @@ class Components:
         )
 
         # Other nodes: their failures, and the tasks of the leader
-        self.fencing: Final = Fencing(view, self.proposals, self.authorization)
+        silences = Silences(view, self.lease, lambda: log_core.partner)
+        self.fencing: Final = Fencing(view, self.proposals, self.authorization, silences)
         self.manual_fencing: Final = ManualFencing(view, self.proposals, self.fencing, log_core, log)
         self.failure_detector: Final = FailureDetector(
             view,

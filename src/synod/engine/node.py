@@ -357,8 +357,8 @@ class Node:
                 components.rogues.forged(text)
             case events.CopyRefused(node=node, address=address):
                 components.rogues.copy_refused(node, address)
-            case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text, is_unknown=unknown):
-                components.fencing.reported(order, is_confirmed=is_confirmed, text=text, is_unknown=unknown)
+            case events.FenceReported():
+                components.fencing.reported(event)
             case events.StopPropagated(job=job, units=units):
                 components.stop_causes.propagated(job, units)
             case events.StopFollowed():
@@ -493,6 +493,7 @@ class Node:
         components.pause.reconcile()
         components.alarms.reconcile()
 
+        components.fencing.review_held()
         components.manual_fencing.reconcile()
         components.failure_detector.reconcile()
         # After manual fencing: no node is switched off until a manual request for it has ended.

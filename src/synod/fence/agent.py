@@ -28,6 +28,7 @@ from synod.fence.config import AGENT_NAME, plain_plug
 from synod.fence.core.protocol import Answer, Device, Run
 from synod.fence.core.results import Power
 from synod.fence.disk import agents as disk_agents
+from synod.fence.disk.agents import SILENCE_PREFIX
 from synod.fence.metadata import Metadata, parse_metadata
 from synod.loop.process import Ended, Killed, run
 
@@ -138,7 +139,11 @@ async def call(order: Run, path: str) -> Answer:
             listed = await call(replace(order, action="list"), path)
             if listed.problem:
                 return listed
-        return replace(answer, power=Power.OFF)
+        if not device.needs_silence:
+            return replace(answer, power=Power.OFF)
+        if (seconds := outcome.stdout.strip().removeprefix(SILENCE_PREFIX)).isdecimal():
+            return replace(answer, power=Power.OFF, silence_usec=int(seconds) * USEC_PER_SEC)
+        return replace(answer, problem=f"{device} has not reported its wait; reboot this node")
     return replace(answer, power=Power.ON) if action == "status" else answer
 
 

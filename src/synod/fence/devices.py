@@ -252,11 +252,12 @@ class FenceDevices:
         one power supply after the other.
         """
         is_off = level.supports("status")
+        is_proof = not level.is_auxiliary and not any(device.needs_silence for device in level.devices)
         for _ in level.devices[:2]:
             ports = await asyncio.gather(*map(self._ask, level.devices)) if is_off else []
             if problem := next((port.problem for port in ports if port.problem), ""):
                 return Outcome.UNKNOWN, problem
-            is_off = is_off and not level.is_auxiliary and all(port.power is Power.OFF for port in ports)
+            is_off = is_off and is_proof and all(port.power is Power.OFF for port in ports)
         if not is_off:
             return Outcome.FAILED, "no level of fence devices reports the node as off"
         proofs = (f"{device} reports '{device.node}' as already off" for device in level.devices)

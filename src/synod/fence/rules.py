@@ -120,6 +120,7 @@ class Usage:
             parallel_actions=file.parallel_actions,
             check_action=self.check_action,
             is_auxiliary=self.is_auxiliary,
+            needs_silence=BOOT_OPTION in self.own_options,
             digest=_digest(file),
             reboots=file.action is not FenceAction.OFF and "on" in self.actions,
             plugs=file.plugs(node) if target else (),

@@ -40,6 +40,8 @@ class Record:
     proved: str = ""
     proved_by: str = ""
     proved_usec: int = 0
+    silence_usec: int = 0
+    """As in ``Result``."""
     level: int = 0
     devices: list[str] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)

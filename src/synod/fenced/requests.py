@@ -169,6 +169,7 @@ class Requests:
             return
         record.proved, record.proved_usec = result.goal, result.realtime_usec
         record.proved_by = "administrator" if operation is None else "device"
+        record.silence_usec = result.silence_usec
         record.level, record.devices = result.level, list(result.devices)
         self._log(record, result.reason, Priority.NOTICE)
         if operation is None:

@@ -216,6 +216,11 @@ class Paths:
         return self.runtime / "admitted"
 
     @property
+    def renewed(self) -> Path:
+        """For that service: from when the lease's age counts, in microseconds of CLOCK_BOOTTIME."""
+        return self.runtime / "renewed"
+
+    @property
     def fence_seen_on(self) -> Path:
         """Lists the devices that have reported their nodes as on, for the next fence daemon."""
         return self.root / "var/lib/synod-fence/seen-on.json"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which states of real sbd disks give a proof. No daemon runs: the tests write the marks themselves."""
+"""Which states of real sbd disks give a proof. The tests write most marks themselves."""
 
 import os
 import shutil
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import SynodError
-from synod.fence.disk.method import Boot, Settings, digest, read_settings
+from synod.fence.disk.method import Boot, Reading, Settings, digest, read_settings
 from synod.fence.disk.sbd import Sbd
 from synod.lab.process import wait_until
 from tests.paths import ROOT
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.sweep(keep=0), pyt
 
 TARGET = Boot(node="a", id="boot-1")
 MSGWAIT_SEC = 8
-Disks = Callable[[int], list[str]]
+Disks = Callable[..., list[str]]
 
 
 def sbd(disk: str, *arguments: str) -> str:
@@ -54,8 +54,8 @@ def settings(disks: list[str]) -> Settings:
 
 
 @pytest.fixture
-def method(tmp_path: Path) -> Sbd:
-    return Sbd(tmp_path / "pid")
+def method() -> Sbd:
+    return Sbd()
 
 
 @pytest.fixture
@@ -63,10 +63,10 @@ def new_disks(tmp_path: Path) -> Iterator[Disks]:
     subprocess.run((ROOT / "tools/host-setup", "sbd"), check=True)
     devices: list[str] = []
 
-    def attach(count: int) -> list[str]:
+    def attach(count: int, sector: int = 512) -> list[str]:
         for number in range(count):
             (image := tmp_path / str(number)).write_bytes(bytes(4 << 20))
-            argv = ("losetup", "--find", "--show", image)
+            argv = ("losetup", "--find", "--show", f"--sector-size={sector}", image)
             done = subprocess.run(argv, capture_output=True, text=True, check=False)
             if done.returncode != 0:
                 pytest.skip(f"no loop device: {done.stderr.strip()}")
@@ -143,7 +143,7 @@ def test_the_advice_for_a_header_is_accepted_when_followed(method: Sbd, new_disk
         method.check(settings([*disks]))
 
     follow("has no sbd header", first)
-    for options in (("-1", "1", "-4", "20"), ("-1", "3", "-4", "7"), ("-1", "20", "-4", "39")):
+    for options in (("-1", "1", "-4", "20"), ("-1", "3", "-4", "6"), ("-1", "20", "-4", "39")):
         sbd(second, *options, "create")
         follow("do not fit", second)
     follow("differ", first, second)
@@ -162,3 +162,43 @@ def test_msgwait_must_fit_into_the_time_limit(method: Sbd, new_disks: Disks) -> 
     with pytest.raises(SynodError, match="set TimeoutSec=13 or more"):
         method.locate(chosen, TARGET, 12)
     method.locate(chosen, TARGET, 13)
+
+
+def watch(method: Sbd, disk: str) -> None:
+    """Let TARGET mark a disk on which it has no slot yet, and another node has the first."""
+    sbd(disk, "-1", "3", "-2", "0", "-4", str(MSGWAIT_SEC), "create")
+    sbd(disk, "allocate", "other")
+    assert method.prepare(settings([disk]), TARGET) == 3
+    assert method.read(disk) is Reading.UNMARKED
+    method.mark(disk)
+    assert method.read(disk) is Reading.MARKED
+
+
+@pytest.mark.parametrize(("sector", "message"), [(512, "reset"), (4096, "off")])
+def test_a_node_reads_a_message_in_its_slot(
+    method: Sbd, new_disks: Disks, monkeypatch: pytest.MonkeyPatch, sector: int, message: str
+) -> None:
+    (disk,) = new_disks(1, sector)
+    watch(method, disk)
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", "/nonexistent")  # an unchanged slot needs no program
+        assert method.read(disk) is Reading.MARKED
+    send(disk, message, "administrator")
+    assert method.read(disk) is Reading.FENCED
+
+
+def test_the_message_for_an_earlier_boot_resets_no_node(method: Sbd, new_disks: Disks) -> None:
+    chosen = prepare(new_disks(1), marked=0)
+    send(*chosen.disks, "reset", f"synod-1-{digest('boot-0', 16)}")
+    method.prepare(chosen, TARGET)
+    assert method.read(*chosen.disks) is Reading.UNMARKED
+
+
+def test_a_new_header_with_a_shorter_wait_gets_no_mark(method: Sbd, new_disks: Disks) -> None:
+    (disk,) = new_disks(1)
+    sbd(disk, "create")
+    method.prepare(settings([disk]), TARGET)
+    sbd(disk, "-1", "3", "-4", "7", "create")
+    with pytest.raises(SynodError, match="have changed"):
+        method.mark(disk)
+    assert sbd(disk, "list") == ""

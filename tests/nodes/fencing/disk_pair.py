@@ -17,11 +17,14 @@ from harness.examples.document import for_lab
 from harness.examples.pairs import EXAMPLES
 from harness.examples.writer import Writer, writing
 from harness.shared_disk import ARRAY, PAIR
+from synod.base.exits import ExitStatus
 from synod.lab import cgroup
 
 SERVICE = "synod-fence-disk.service"
 MOUNT, REDIS = "var-lib-redis.mount", "redis-server.service"
 ADDRESS = for_lab("synod-address@192.0.2.110-24.service")
+OUTAGE_SEC = 15
+"""Three times the watchdog's timeout, and too short for the check of the mount to fail."""
 
 
 @dataclass(frozen=True)
@@ -152,27 +155,43 @@ def test_a_paused_node_is_taken_over_and_resets_itself_when_it_continues(bed: Be
     bed.wait_served(idle, clock())
 
 
-def test_a_node_that_loses_the_disk_is_reset_before_the_takeover(bed: Bed) -> None:
+def test_a_node_without_disk_and_partner_is_reset_before_the_takeover(bed: Bed) -> None:
     active, idle = bed.roles()
     since = clock()
     bed.pair.lab.cut(active, ARRAY)
+    bed.pair.lab.cut(active, idle)
     bed.wait_reset(active, idle)
     bed.wait_served(idle, since)
 
 
-def test_both_nodes_are_reset_if_both_lose_the_disk_and_then_serve_again(bed: Bed) -> None:
-    bed.roles()
+def test_the_loss_of_the_disks_alone_resets_no_node(bed: Bed) -> None:
+    (active, idle), pair = bed.roles(), bed.pair
+    invocation = pair.invocation(active, REDIS)
     for node in PAIR:
-        bed.pair.lab.cut(node, ARRAY)
-    bed.pair.wait(lambda: not bed.pair.on(), "both nodes are reset")
-    bed.wait_served(bed.roles()[0], clock())
+        pair.lab.cut(node, ARRAY)
+    pair.stays(lambda: pair.on() == [*PAIR], "both nodes run", OUTAGE_SEC)
+    pair.lab.heal()
+    bed.wait_served(active, clock())
+    assert pair.invocation(active, REDIS) == invocation
+    pair.lab.cut(active, idle)
+    pair.wait(lambda: not pair.lab.is_on(idle), "the disk fences again")
+    assert pair.on() == [active]
+
+
+def test_a_node_that_cannot_read_the_disk_is_not_reported_as_fenced(bed: Bed) -> None:
+    (active, idle), pair = bed.roles(), bed.pair
+    pair.lab.cut(idle, ARRAY)
+    done = pair.run(active, "synodctl", "fence", idle, "--force", "--yes")
+    assert (done.returncode, pair.lab.is_on(idle)) == (ExitStatus.OUTCOME_UNKNOWN, True), done.stderr
+    pair.lab.heal()
+    pair.wait(lambda: not pair.lab.is_on(idle), f"{idle} reads the disk, and is reset")
+    bed.wait_served(active, clock())
 
 
 def test_a_node_cannot_stop_watching_without_a_reset(bed: Bed) -> None:
     (active, idle), pair = bed.roles(), bed.pair
     assert pair.systemctl(idle, "stop", SERVICE) != 0
-    pid = pair.ok(idle, "cat", "/run/synod-fence-disk/sbd.pid") if bed.method == "sbd" else ""
-    pair.ok(idle, "kill", pid or pair.property(idle, SERVICE, "MainPID"))
+    pair.ok(idle, "kill", pair.property(idle, SERVICE, "MainPID"))
     pair.wait(lambda: not pair.lab.is_on(idle), f"{idle} is reset")
     assert pair.on() == [active]
 

@@ -4,7 +4,6 @@
 tests/nodes/cluster/test_agent_errors.py has the same problems on nodes with watchdogs.
 """
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -53,9 +52,7 @@ def holder(machines: Cluster) -> Iterator[Cluster]:
 
 
 def stays_on(cluster: Cluster) -> None:
-    end = time.monotonic() + FENCED_SEC
-    cluster.wait(lambda: time.monotonic() > end or not cluster.lab.is_on(NODE), "the time for a fencing")
-    assert cluster.on() == list(NODES)
+    cluster.stays(lambda: cluster.on() == list(NODES), "no node is fenced", FENCED_SEC)
 
 
 def test_a_full_run_twice_in_a_row(holder: Cluster) -> None:

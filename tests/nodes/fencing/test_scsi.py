@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A pair that fences by SCSI reservations, with softdog and an iSCSI target."""
 
+import re
 from collections.abc import Iterator
 
 import pytest
 
 from harness import shared_disk
 from harness.cluster import Cluster, clock
+from harness.shared_disk import PAIR
 from tests.nodes.fencing.disk_pair import *  # noqa: F403
 from tests.nodes.fencing.disk_pair import REDIS, Bed, is_fenced_on_disk, serving
 from tests.nodes.labs import needs
@@ -41,6 +43,23 @@ def test_the_disk_rejects_a_paused_node_that_nothing_resets(bed: Bed) -> None:
     pair.cut_power(node)
     bed.wait_served(first, clock())
     bed.roles()
+
+
+def test_a_disk_that_has_lost_all_keys_resets_no_node(bed: Bed) -> None:
+    """A target that restarts loses them, unless it supports APTPL."""
+    (active, idle), pair, disk = bed.roles(), bed.pair, shared_disk.disk(bed.pair)
+
+    def keys() -> list[str]:
+        return sorted(re.findall(r"^\s+(0x\w+)$", pair.run(idle, "sg_persist", "-nk", disk).stdout, re.M))
+
+    before = keys()
+    clear = (
+        f"for key in {' '.join(before)}; do sg_persist -n --out --clear --param-rk=$key {disk} && exit; done"
+    )
+    pair.ok(idle, "sh", "-c", clear)
+    pair.wait(lambda: len(keys()) == len(PAIR) and {*keys()} <= {*before}, "both have their keys again")
+    pair.stays(lambda: pair.on() == [*PAIR], "both nodes run", 5)
+    bed.wait_served(active, clock())
 
 
 def test_with_a_quorum_the_key_of_a_paused_node_is_gone_when_its_lease_ends(bed: Bed) -> None:

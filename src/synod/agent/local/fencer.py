@@ -296,14 +296,21 @@ class Fencer:
                 greeting_sec=BEGIN_SEC,
                 withdrawn=self._withdrawals[order],
             )
-            outcome, text = record["outcome"], record["text"]
+            outcome, text, silence_usec = record["outcome"], record["text"], record.get("silence_usec", 0)
         except SynodError as error:
             # The daemon of version 0.1.0 knows no query, which must not keep it from switching.
             is_known = isinstance(error, UsageError) if action == QUERY_DEVICE else error.is_definite
-            outcome, text = Outcome.FAILED if is_known else Outcome.UNKNOWN, str(error)
+            outcome, text, silence_usec = Outcome.FAILED if is_known else Outcome.UNKNOWN, str(error), 0
         del self._withdrawals[order]
-        is_confirmed, is_unknown = outcome == Outcome.CONFIRMED, outcome == Outcome.UNKNOWN
-        self._feed(FenceReported(order=order, is_confirmed=is_confirmed, is_unknown=is_unknown, text=text))
+        self._feed(
+            FenceReported(
+                order=order,
+                is_confirmed=outcome == Outcome.CONFIRMED,
+                is_unknown=outcome == Outcome.UNKNOWN,
+                silence_usec=silence_usec,
+                text=text,
+            )
+        )
 
     def _load(self) -> dict[NodeName, list[str]]:
         try:

@@ -387,9 +387,9 @@ class RunningMember:
         """
         trouble, watchdog = "", WatchdogMonitor(self._watchdog, self.feed)
         hardware = HardwareMonitor(self.hardware_watchdog, self.feed)
-        unfencing = UnfencingMonitor(Paths(), self.node.view, self.feed)
+        unfencing = UnfencingMonitor(Paths(), self.node.view, self.node.lease, self.feed)
         while True:
-            unfencing.check()
+            unfencing.check(now())
             hardware.check(now())
             watchdog.check(now())
             await self._files_timer.take()

@@ -5,7 +5,8 @@ switch_off.py decides when. This module first *queries* the devices, so that one
 
 A device's confirmation is proof, however late it arrives, if it comes from the node that got the request. A
 failure or a timeout proves nothing (docs/safety.md, 3.4). Each request names an incarnation, so that a
-machine that has rebooted since is not fenced.
+machine that has rebooted since is not fenced. The confirmation of a disk is held back until the node has
+been silent for long enough (silence.py).
 
 A node whose agent was stopped is never switched. Its devices are only queried (docs/safety.md, 3.16).
 """
@@ -21,7 +22,9 @@ from synod.engine.cluster.authorization import Authorization
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence_need import fencers_of, is_back, is_device_needed
+from synod.engine.fencing.silence import Silences
 from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER, Fence, WithdrawFence
+from synod.engine.protocol.events import FenceReported
 from synod.engine.protocol.messages import FenceDone, FenceOrder
 from synod.model.commands import AlarmKind, Fenced, NodeState, Proof
 from synod.model.rows import NodeRow
@@ -108,11 +111,29 @@ class _Running:
     pause_index: int
 
 
+@dataclass(frozen=True, slots=True)
+class _Held:
+    """A confirmation from ``peer`` that waits for the silence of its node."""
+
+    peer: NodeName
+    result: FenceDone
+    arrived_at: Usec
+
+    @property
+    def until(self) -> Usec:
+        """The end of the wait. A node that is not silent by then has outlasted the device's wait."""
+        return Usec(self.arrived_at + self.result.silence_usec)
+
+
 class Fencing:
     """Sends fence requests, executes the requests of other nodes, and proposes the proofs to the log."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, authorization: Authorization) -> None:
+    def __init__(
+        self, view: NodeView, proposals: Proposals, authorization: Authorization, silences: Silences
+    ) -> None:
         self._view = view
+        self._silences = silences
+        self._held: list[_Held] = []
         self._authorization = authorization
         self._proposals = proposals
         self._attempts: dict[NodeName, _Attempt] = {}
@@ -139,6 +160,14 @@ class Fencing:
         for attempt in self._attempts.values():
             moments += [attempt.next_at, *attempt.retry_at.values()]
             moments += [order.until for order in (attempt.order, *attempt.queries.values()) if order]
+        return moments
+
+    @property
+    def held_until(self) -> list[Usec]:
+        """The times at which a confirmation that is held back may become a proof or a failure."""
+        moments = [held.until for held in self._held]
+        for held in self._held:
+            moments += self._silences.deadline(held.result.target, held.result.silence_usec)
         return moments
 
     # The side of the node that decides
@@ -318,10 +347,31 @@ class Fencing:
             self._authorization.report(peer, "FenceDone", "this agent has sent it no such request")
             return
         del self._unanswered[order]
-        row, attempt = self._view.state.nodes.get(name), self._attempts.get(name, _Attempt())
         if action == QUERY_DEVICE:
-            self._answered(attempt, peer, message)
-            return
+            self._answered(self._attempts.get(name, _Attempt()), peer, message)
+        elif message.is_confirmed and message.silence_usec:
+            self._held.append(_Held(peer, message, self._view.now))
+        else:
+            self._conclude(peer, message)
+
+    def review_held(self) -> None:
+        """Conclude the confirmations whose nodes have been silent, have booted again, or still run."""
+        self._silences.note_partner()
+        for held in list(self._held):
+            result, row = held.result, self._view.state.nodes.get(held.result.target)
+            is_silent = self._silences.has_lasted(result.target, result.silence_usec, beyond=held.arrived_at)
+            if row is not None and row.boot == result.boot and not is_silent:
+                if held.until > self._view.now:
+                    continue
+                text = f"'{result.target}' may still run; it is reset when it can read the disk again"
+                result = replace(result, is_confirmed=False, is_unknown=True, text=text)
+            self._held.remove(held)
+            self._conclude(held.peer, result)
+
+    def _conclude(self, peer: NodeName, message: FenceDone) -> None:
+        """Handle the result of a request that switches a node, or that asks for its power."""
+        name = message.target
+        row, attempt = self._view.state.nodes.get(name), self._attempts.get(name, _Attempt())
         if message.is_confirmed and row is not None and row.boot == message.boot:
             self.proved_by_device(row, message.text)
         self._note_late_result(message)
@@ -405,7 +455,8 @@ class Fencing:
     def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
         """Run this node's fence device, unless the target is a new incarnation, or was lost and is back."""
         if self._has_returned(order):
-            self._send_result(peer, order, is_confirmed=False, text="the node has returned")
+            refusal = FenceReported(order=order.order, is_confirmed=False, text="the node has returned")
+            self._send_result(peer, order, refusal)
             return
         self._count += 1
         self._running[self._count] = _Running(peer, order, self._view.state.pause_index)
@@ -434,23 +485,21 @@ class Fencing:
                 self._withdrawn[number] = None
                 view.outbox.put(WithdrawFence(order=number))
 
-    def reported(self, number: int, *, is_confirmed: bool, text: str, is_unknown: bool) -> None:
+    def reported(self, event: FenceReported) -> None:
         """Send the device's result to the node that requested the fencing."""
-        self._withdrawn.pop(number, None)
-        if (running := self._running.pop(number, None)) is not None:
-            peer, order = running.peer, running.order
-            self._send_result(peer, order, is_confirmed=is_confirmed, text=text, is_unknown=is_unknown)
+        self._withdrawn.pop(event.order, None)
+        if (running := self._running.pop(event.order, None)) is not None:
+            self._send_result(running.peer, running.order, event)
 
-    def _send_result(
-        self, peer: NodeName, order: FenceOrder, *, is_confirmed: bool, text: str, is_unknown: bool = False
-    ) -> None:
+    def _send_result(self, peer: NodeName, order: FenceOrder, result: FenceReported) -> None:
         done = FenceDone(
             order=order.order,
             target=order.target,
             boot=order.boot,
-            is_confirmed=is_confirmed,
-            text=text,
-            is_unknown=is_unknown,
+            is_confirmed=result.is_confirmed,
+            text=result.text,
+            is_unknown=result.is_unknown,
+            silence_usec=result.silence_usec,
         )
         if peer == self._view.me:
             self.receive_result(peer, done)

@@ -443,12 +443,15 @@ class Lease:
         end = self.expires_at(node)
         return end is not None and end <= self._view.now
 
+    def renewed_at(self, node: NodeName) -> Usec | None:
+        """Return the latest time from which a node may count its lease; None unless this node leads."""
+        return None if self._counted_from is None else self._replied_at.get(node, self._counted_from)
+
     def expires_at(self, node: NodeName) -> Usec | None:
         """Return when a node's lease has certainly expired; None unless this node is the leader."""
-        if self._counted_from is None:
+        if (renewed_at := self.renewed_at(node)) is None:
             return None
-        takeover = self.usual.of(self._view.state.nodes.get(node)).takeover
-        return Usec(self._replied_at.get(node, self._counted_from) + takeover)
+        return Usec(renewed_at + self.usual.of(self._view.state.nodes.get(node)).takeover)
 
     def proved_at(self, node: NodeRow) -> Usec | None:
         """Return when the expiry of a node's lease becomes a proof; None unless this node is the leader."""

@@ -69,9 +69,9 @@ class SwitchOff:
     @property
     def deadline(self) -> Usec | None:
         """The next time at which a verdict may change, or a request times out; None if there is none."""
-        if not self._watched:
-            return None
-        moments = [*self._fencing.deadline]
+        moments = self._fencing.held_until
+        if self._watched:
+            moments += self._fencing.deadline
         for name in self._watched:
             if not self._view.is_in_contact(name) and name != self._view.me:
                 moments += self._detector.deadlines(name)

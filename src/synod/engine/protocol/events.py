@@ -337,6 +337,8 @@ class FenceReported:
     text: str
     is_unknown: bool = False
     """Whether a device has given no result, as after a timeout, and so may have acted."""
+    silence_usec: int = 0
+    """Unless 0, a confirmation is a proof only after such a silence of the node (fencing/silence.py)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -181,6 +181,8 @@ class FenceDone:
     text: str
     is_unknown: bool = False
     """Whether a device has given no result, as after a timeout, and so may have acted."""
+    silence_usec: int = 0
+    """As in the event FenceReported."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -94,6 +94,7 @@ class Attempt:
             reason=", and ".join(map(self._proof, answers)),
             devices=tuple(one.name for one in answers),
             realtime_usec=max(answer.realtime_usec for answer in answers.values()),
+            silence_usec=max(answer.silence_usec for answer in answers.values()),
         )
 
     def repeat(self, now: Usec, newest: int) -> None:

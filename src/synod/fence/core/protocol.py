@@ -29,6 +29,8 @@ class Device:
     """The actions of the agent."""
     check_action: str = "status"
     is_auxiliary: bool = False
+    needs_silence: bool = False
+    """Whether "off" is a proof only with ``Answer.silence_usec``, which only a cluster can judge."""
     reboots: bool = False
     plugs: tuple[str, ...] = ()
     """The node's ports; empty if the agent controls a single machine."""
@@ -81,6 +83,8 @@ class Answer:
     power: Power = Power.UNKNOWN
     """The state that the agent found: that of "status", or OFF if "off" had nothing to switch."""
     realtime_usec: int = 0
+    silence_usec: int = 0
+    """For how long a node that is reported as off must not have renewed its lease (docs/safety.md, 3.20)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

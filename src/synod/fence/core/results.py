@@ -54,6 +54,8 @@ class Result:
     """The names of the devices that gave the proof."""
     realtime_usec: int = 0
     """CLOCK_REALTIME of the last answer that belongs to the proof; 0 without a proof."""
+    silence_usec: int = 0
+    """The longest ``Answer.silence_usec`` of those devices."""
     failures: tuple[str, ...] = ()
     """A line for each level that has failed, even if a later level has succeeded."""
 

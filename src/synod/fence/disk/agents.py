@@ -2,7 +2,7 @@
 """fence_synod_sbd and fence_synod_scsi, which pass their input to synod-fence-disk.service.
 
 So the sandbox of synod-fenced needs no access to disks. The request is a line of JSON with ``agent`` and
-``options``, and the reply has the ``status`` and the ``text`` of the fence agent.
+``options``, and the reply has the ``status``, the ``output`` and the error ``text`` of the fence agent.
 """
 
 import json
@@ -24,6 +24,8 @@ BOOT_OPTION: Final = "synod_boot"
 TIMEOUT_OPTION: Final = "synod_timeout"
 """Likewise for TimeoutSec=, in seconds."""
 STATUS_OFF: Final = 2
+SILENCE_PREFIX: Final = "silence="
+"""With STATUS_OFF, the output is this and a number of seconds; see rule 6 in method.py."""
 
 # Name, type, default, description.
 _OPTIONS: Final = (
@@ -72,6 +74,7 @@ def _main(agent: str) -> NoReturn:
             reply = json.loads(connection.makefile("rb").readline())
     except (OSError, ValueError):
         sys.exit("this node does not watch the disks; try: systemctl enable --now synod-fence-disk.service")
+    sys.stdout.write(reply["output"])
     sys.stderr.write(reply["text"] + "\n")
     sys.exit(reply["status"])
 

@@ -11,6 +11,13 @@ watchdog must have fired. The wait proves nothing about a node that does not wat
 4. A node first touches the disk after the cluster has registered its boot. So a fenced node that boots into
    a partition stays fenced, and does not replace the mark that another node still needs.
 5. A node that is fenced itself gives no proof.
+6. A renewal of its lease counts like a read, so that the loss of the disk alone resets no node. The cluster
+   therefore takes the wait for a proof only after an equally long silence (engine/fencing/silence.py).
+7. A disk may lose a mark, as a SCSI target does that restarts. The node marks it again only after a later
+   renewal of its lease, which shows that it was not fenced meanwhile.
+
+A node pings its watchdog for FRESH_SEC after the beginning of a read or a renewal. Each method's wait is
+longer than that and the watchdog's timeout together, and at least twice that timeout.
 """
 
 import hashlib
@@ -18,6 +25,7 @@ import os
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -29,6 +37,8 @@ WATCHDOG_SEC: Final = 5
 """The default of the option watchdog_timeout, as in sbd."""
 WATCHDOG_SEC_RANGE: Final = range(3, 256)
 """A node reads once a second, and a key has one byte for this time."""
+FRESH_SEC: Final = 3
+"""For how long a read or a renewal lets a node ping its watchdog. sbd gives a read the same time."""
 COMMAND_SEC: Final = 10.0
 """The limit on one command for a disk."""
 MARGIN_SEC: Final = 5
@@ -55,29 +65,37 @@ class Boot:
     """Empty in a query from outside a cluster, for which any boot counts."""
 
 
+class Reading(Enum):
+    """What a disk says about this node."""
+
+    UNMARKED = auto()
+    MARKED = auto()
+    FENCED = auto()
+
+
 class Method(Protocol):
     """A way to use the disks. A failure is a SynodError whose line says what to do."""
 
     def check(self, settings: Settings) -> None:
         """Require that the disks are fit for this method. It writes nothing."""
 
-    def arm(self, settings: Settings, me: Boot) -> None:
-        """Start the watchdog for this node. After a failure, no peer can have seen a mark."""
+    def quorum(self, settings: Settings) -> int:
+        """Return the number of disks that a peer changes for a proof."""
 
-    def watch(self) -> bool:
-        """Call this once a second after arm(). Returns False if this node must be reset."""
+    def prepare(self, settings: Settings, me: Boot) -> int:
+        """Do what precedes the watchdog's start, and return its timeout in seconds. It writes no mark."""
 
-    def reset(self) -> None:
-        """Let the watchdog fire as soon as it can."""
+    def read(self, disk: str) -> Reading:
+        """Read a disk. It may hang with that disk, and may run beside a call for another disk."""
 
-    def disarm(self) -> None:
-        """Stop the watchdog. The mark stays, so the machine must be going down."""
+    def mark(self, disk: str) -> None:
+        """Try to put this node's mark on a disk that is UNMARKED. Call this only while the watchdog runs."""
 
-    def locate(self, settings: Settings, target: Boot, limit_sec: int) -> None:
-        """Require the target's mark, and a wait that fits into TimeoutSec=. It writes nothing."""
+    def locate(self, settings: Settings, target: Boot, limit_sec: int) -> int:
+        """Require the target's mark, and return a wait in seconds that fits into TimeoutSec=."""
 
     def fence(self, settings: Settings, target: Boot) -> None:
-        """Return when the target's boot has ended. Call locate() first."""
+        """Change the disks, and wait. Call locate() first."""
 
 
 def read_settings(options: Mapping[str, str]) -> Settings:
@@ -102,10 +120,11 @@ def require_disk(disk: str) -> None:
         raise NoSuchObjectError(f"{disk} is missing, or is no block device; check the option devices=")
 
 
-def require_time(wait_sec: int, limit_sec: int) -> None:
-    """Raises ConfigError unless a wait fits into TimeoutSec=."""
+def require_time(wait_sec: int, limit_sec: int) -> int:
+    """Return a wait. Raises ConfigError unless it fits into TimeoutSec=."""
     if limit_sec < wait_sec + MARGIN_SEC:
         raise ConfigError(f"a proof takes {wait_sec} s; set TimeoutSec={wait_sec + MARGIN_SEC} or more")
+    return wait_sec
 
 
 def not_watching(node: str) -> RefusedError:
@@ -118,7 +137,7 @@ def fenced_itself() -> RefusedError:
     return RefusedError("another node has fenced this one first")
 
 
-def begin(argv: Sequence[str], package: str, environment: Mapping[str, str] = {}) -> subprocess.Popen[str]:
+def begin(argv: Sequence[str], package: str) -> subprocess.Popen[str]:
     """Start a program in a process group of its own. Raises NoSuchObjectError if it is not installed."""
     try:
         return subprocess.Popen(
@@ -128,7 +147,7 @@ def begin(argv: Sequence[str], package: str, environment: Mapping[str, str] = {}
             stderr=subprocess.STDOUT,
             text=True,
             errors="replace",
-            env={"PATH": os.environ["PATH"], "LANG": "C.UTF-8", **environment},
+            env={"PATH": os.environ["PATH"], "LANG": "C.UTF-8"},
             process_group=0,
         )
     except FileNotFoundError:

@@ -1,39 +1,39 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Fencing by a message in the node's slot on one to three disks. Source: sbd(8), and sbd 1.5.2.
 
-The daemon of sbd reads the slot, and drives the watchdog while a majority of the disks answers. The mark is
-the sender of the slot's message: the node sends itself "clear", which the daemon ignores, and a peer sends
-"reset" with the same sender. It includes the number of disks, so that both count the same majority.
+The mark is the sender of the slot's message: the node sends itself "clear", and a peer sends "reset" with
+the same sender. It includes the number of disks, so that both count the same majority.
+
+The daemon of sbd is not used. Without Pacemaker, it resets every node that loses the disks.
 
 "sbd message" succeeds even if its write fails (findings/sbd-message-ignores-failed-write.sh). So a message
 counts from the moment at which it is read back, and must still be there after msgwait.
 """
 
+import fcntl
+import mmap
 import os
 import re
-import select
 import signal
+import struct
 import threading
 import time
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed, wait
-from contextlib import suppress
-from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 from synod.base.errors import ConfigError, RefusedError, StorageError, SynodError
 from synod.fence.disk import method
-from synod.fence.disk.method import Boot, Settings
-from synod.fence.disk.watchdog import Watchdog, require_free
+from synod.fence.disk.method import Boot, Reading, Settings
 
 DISKS_MAX: Final = 3
-IO_SEC: Final = 3
-"""For how long after its loop the daemon still counts a silent disk as working: the default of -I."""
 _POLL_SEC: Final = 0.1
 _OTHERS_SEC: Final = 0.5
-_RETRY_SEC: Final = 2.0
-_ALONE: Final = {"SBD_PACEMAKER": "no", "SBD_SYNC_RESOURCE_STARTUP": "no", "SBD_MOVE_TO_ROOT_CGROUP": "no"}
 _CLEAR, _RESET = "clear", "reset"
+_FATAL: Final = (_RESET, "off", "crashdump")
+"""The messages that reset a node. An administrator may send any of them."""
+_BLKSSZGET: Final = 0x1268
+"""The ioctl(2) for the size of a disk's sectors."""
 
 T = TypeVar("T")
 
@@ -48,6 +48,7 @@ class Timeouts(NamedTuple):
 
 
 class _Slot(NamedTuple):
+    number: int = -1
     message: str = ""
     sender: str = ""
 
@@ -64,9 +65,8 @@ def read_timeouts(disk: str) -> Timeouts:
         _require_readable(disk)
         raise ConfigError(f"{disk} has no sbd header; if the disk is unused, run: sbd -d {disk} create")
     times = Timeouts(*(int(found[name]) for name in Timeouts._fields))
-    watchdog = max(times.watchdog, times.loop + 2)
-    # A node that loses the disk pings for IO_SEC after its loop, and sbd counts in whole seconds.
-    msgwait = max(2 * watchdog, watchdog + times.loop + IO_SEC + 1)
+    watchdog = max(times.watchdog, method.WATCHDOG_SEC_RANGE[0])
+    msgwait = max(2 * watchdog, watchdog + method.FRESH_SEC + 1)
     if times.watchdog < watchdog or times.msgwait < msgwait:
         problem = f"watchdog={times.watchdog} and msgwait={times.msgwait} do not fit"
         hint = f"while no node watches it, run: sbd -d {disk} -1 {watchdog} -4 {max(msgwait, 10)} create"
@@ -77,70 +77,62 @@ def read_timeouts(disk: str) -> Timeouts:
 class Sbd:
     """The ``Method``."""
 
-    def __init__(self, pid_file: Path) -> None:
-        self._pid_file = pid_file
-        self._daemon = -1
-        """A pidfd of the daemon."""
+    def __init__(self) -> None:
         self._me = Boot(node="", id="")
-        self._watchdog = ""
+        self._mark = ""
+        self._watchdog_sec = 0
+        self._mailboxes: dict[str, tuple[int, bytes]] = {}
+        """For each disk that has had the mark: the number of the slot, and its sector at that time."""
 
     def check(self, settings: Settings) -> None:
         """Require a majority of the disks, with equal timeouts."""
-        _msgwait(settings.disks)
+        _timeouts(settings.disks)
 
-    def arm(self, settings: Settings, me: Boot) -> None:
-        """Start the daemon, which clears the slot. Its first process ends when the watchdog runs."""
-        require_free(settings.watchdog)
-        disks = [word for disk in settings.disks for word in ("-d", disk)]
-        # By default it calls sync(2) before a reset, which waits for a lost disk.
-        options = ("-n", me.node, "-w", settings.watchdog, "-r", "noflush,reboot", "-p", str(self._pid_file))
-        child = method.begin(("sbd", *disks, *options, "watch"), "sbd", _ALONE)
-        if child.wait() != 0:
-            raise RefusedError("the daemon of sbd has not started; see: journalctl -t sbd")
-        self._daemon = os.pidfd_open(int(self._pid_file.read_text(encoding="ascii")))
-        self._me, self._watchdog, is_marked = me, settings.watchdog, threading.Event()
-        threading.Thread(target=self._write_marks, args=(settings.disks, is_marked)).start()
-        is_marked.wait(method.COMMAND_SEC)
+    def quorum(self, settings: Settings) -> int:
+        """Return a majority of the disks."""
+        return _majority(settings.disks)
 
-    def _write_marks(self, disks: Sequence[str], is_marked: threading.Event) -> None:
-        """Mark each disk as soon as it answers. Set the event when a majority has the mark."""
-        node, mark, left = self._me.node, _Slot(_CLEAR, _mark(self._me, disks)), {*disks}
-        while left and self.watch():
-            tables = _each(sorted(left), _slots, 1)[0]
-            empty = [disk for disk, table in tables.items() if table.get(node, _Slot()).message == _CLEAR]
-            left.difference_update(_send(empty, node, mark, len(empty)))
-            if len(disks) - len(left) >= _majority(disks):
-                is_marked.set()
-            time.sleep(_RETRY_SEC)
+    def prepare(self, settings: Settings, me: Boot) -> int:
+        """Return the timeout in the header."""
+        self._me, self._mark = me, _mark(me, settings.disks)
+        self._watchdog_sec = _timeouts(settings.disks).watchdog
+        return self._watchdog_sec
 
-    def watch(self) -> bool:
-        """Return whether the daemon runs. After SIGTERM or the message "exit", it has disarmed."""
-        return not self._has_ended(0)
+    def read(self, disk: str) -> Reading:
+        """Read this node's slot. "sbd list" reads all 255, so it runs only if the slot has changed."""
+        node, known = self._me.node, self._mailboxes.get(disk)
+        if known is not None and _read_mailbox(disk, known[0]) == known[1]:
+            return Reading.MARKED
+        slot = _slots(disk).get(node, _Slot())
+        if slot.message in _FATAL and (known is not None or slot.sender == self._mark):
+            return Reading.FENCED
+        if (slot.message, slot.sender) == (_CLEAR, self._mark):
+            sector = _read_mailbox(disk, slot.number)
+            if self._mark.encode() in sector and _slots(disk).get(node) == slot:
+                self._mailboxes[disk] = slot.number, sector
+            return Reading.MARKED
+        return Reading.UNMARKED
 
-    def reset(self) -> None:
-        """Start the watchdog, unless it still runs."""
-        with suppress(RefusedError):
-            Watchdog(self._watchdog).set_timeout(1)
+    def mark(self, disk: str) -> None:
+        """Send "clear" to this node. A peer takes its wait from the header, which may be a new one."""
+        node = self._me.node
+        if read_timeouts(disk).watchdog < self._watchdog_sec:
+            raise ConfigError(f"the timeouts of {disk} have changed; reboot this node")
+        if node not in _slots(disk):
+            _run(disk, "allocate", node)
+        _send([disk], node, _CLEAR, self._mark, 1)
 
-    def disarm(self) -> None:
-        """End the daemon."""
-        with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._daemon, signal.SIGTERM)
-        self._has_ended(method.COMMAND_SEC)
-
-    def _has_ended(self, seconds: float) -> bool:
-        return bool(select.select([self._daemon], [], [], seconds)[0])
-
-    def locate(self, settings: Settings, target: Boot, limit_sec: int) -> None:
+    def locate(self, settings: Settings, target: Boot, limit_sec: int) -> int:
         """Require the mark on a majority of the disks."""
-        method.require_time(_msgwait(settings.disks), limit_sec)
+        msgwait = method.require_time(_timeouts(settings.disks).msgwait, limit_sec)
         self._marked(settings.disks, target)
+        return msgwait
 
     def fence(self, settings: Settings, target: Boot) -> None:
         """Send "reset" to the disks with the mark, and wait for msgwait."""
         disks, majority = settings.disks, _majority(settings.disks)
-        msgwait, message = _msgwait(disks), _Slot(_RESET, _mark(target, disks))
-        sent = _send(self._marked(disks, target), target.node, message, majority)
+        msgwait = _timeouts(disks).msgwait
+        sent = _send(self._marked(disks, target), target.node, _RESET, _mark(target, disks), majority)
         if len(sent) < majority:
             raise StorageError(f"the message for '{target.node}' cannot be written; is a disk read-only?")
         time.sleep(msgwait)
@@ -191,7 +183,18 @@ def _slots(disk: str) -> dict[str, _Slot]:
     if status != 0:
         raise StorageError(f"{disk} cannot be read; check the path to the disk")
     rows = (line.split("\t") for line in output.splitlines())
-    return {row[1]: _Slot(*row[2:]) for row in rows if len(row[2:]) == len(_Slot._fields)}
+    return {row[1]: _Slot(int(row[0]), *row[2:]) for row in rows if len(row[1:]) == len(_Slot._fields)}
+
+
+def _read_mailbox(disk: str, number: int) -> bytes:
+    """Return the sector with a slot's message, which follows the header and the sector with its name."""
+    try:
+        with open(os.open(disk, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file:  # noqa: PTH123
+            (size,) = struct.unpack("i", fcntl.ioctl(file, _BLKSSZGET, bytes(4)))
+            with mmap.mmap(-1, size) as sector:  # O_DIRECT needs aligned memory
+                return sector[: os.preadv(file.fileno(), [sector], (2 + 2 * number) * size)]
+    except OSError:
+        raise StorageError(f"{disk} cannot be read; check the path to the disk") from None
 
 
 def _each(
@@ -229,7 +232,7 @@ def _of_majority(disks: Sequence[str], read: Callable[[str], T]) -> dict[str, T]
     return results
 
 
-def _msgwait(disks: Sequence[str]) -> int:
+def _timeouts(disks: Sequence[str]) -> Timeouts:
     if len(disks) > DISKS_MAX:
         raise ConfigError(f"sbd takes at most {DISKS_MAX} disks; shorten the option devices=")
     (first, times), *others = _of_majority(disks, read_timeouts).items()
@@ -238,13 +241,13 @@ def _msgwait(disks: Sequence[str]) -> int:
             options = " ".join(f"-{number} {seconds}" for number, seconds in enumerate(times, 1))
             hint = f"while no node watches it, run: sbd -d {disk} {options} create"
             raise ConfigError(f"the timeouts differ from those of {first}; {hint}")
-    return times.msgwait
+    return times
 
 
-def _send(disks: Sequence[str], node: str, slot: _Slot, needed: int) -> list[str]:
+def _send(disks: Sequence[str], node: str, message: str, sender: str, needed: int) -> list[str]:
     """Write a slot on each disk. Return those on which it was read back, once they are enough."""
     children = [
-        method.begin(("sbd", "-R", "-d", disk, "-n", slot.sender, "message", node, slot.message), "sbd")
+        method.begin(("sbd", "-R", "-d", disk, "-n", sender, "message", node, message), "sbd")
         for disk in disks
     ]
     end, written = time.monotonic() + method.COMMAND_SEC, list[str]()
@@ -252,7 +255,9 @@ def _send(disks: Sequence[str], node: str, slot: _Slot, needed: int) -> list[str
         while len(written) < needed and time.monotonic() < end:
             time.sleep(_POLL_SEC)
             tables = _each(disks, _slots, needed)[0]
-            written = [disk for disk, table in tables.items() if table.get(node) == slot]
+            written = [
+                disk for disk, table in tables.items() if table.get(node, _Slot())[1:] == (message, sender)
+            ]
     finally:
         for child in children:  # they would only sleep for msgwait
             os.killpg(child.pid, signal.SIGKILL)

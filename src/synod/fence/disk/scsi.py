@@ -2,8 +2,8 @@
 """Fencing by SCSI persistent reservations. Source: sg_persist(8), and SPC-4, "Persistent reservations".
 
 Each node registers a key with each disk, once in a boot. That *unfences* it, and the key is its mark. It
-pings its watchdog only after it has read that key from all disks. To fence it, a peer removes the key with
-PREEMPT AND ABORT. The disk then rejects the node's writes at once, and the node is reset soon after.
+pings its watchdog after it has read that key from a disk. To fence it, a peer removes the key from all disks
+with PREEMPT AND ABORT. Each rejects the node's writes at once, and the node is reset soon after.
 
 Only a registered node can remove a key. So of two nodes that fence each other, the disk lets one succeed.
 """
@@ -13,10 +13,9 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from synod.base.errors import ConfigError, RefusedError, StorageError, SynodError
+from synod.base.errors import ConfigError, RefusedError, StorageError
 from synod.fence.disk import method
-from synod.fence.disk.method import Boot, Settings
-from synod.fence.disk.watchdog import Watchdog, require_free
+from synod.fence.disk.method import Boot, Reading, Settings
 
 _REGISTRANTS_ONLY: Final = "--prout-type=5"
 """Write Exclusive, Registrants Only: every registered node may write, and no other."""
@@ -31,7 +30,7 @@ class Key(NamedTuple):
 
     node: str
     watchdog_sec: int
-    """The timeout that the node's driver has set. 0 until the watchdog runs: such a key is no mark."""
+    """The timeout of the node's watchdog. 0 until the watchdog runs: such a key is no mark."""
     boot: str
 
     def __str__(self) -> str:
@@ -40,7 +39,7 @@ class Key(NamedTuple):
 
     @property
     def wait_sec(self) -> int:
-        """The time from the key's removal to the reset. An earlier read may take a whole timeout."""
+        """The longest time from the key's removal to the reset."""
         return 2 * self.watchdog_sec + 1
 
 
@@ -55,8 +54,6 @@ class Scsi:
     def __init__(self) -> None:
         self._disks: tuple[str, ...] = ()
         self._key = Key("", 0, "")
-        self._watchdog: Watchdog | None = None
-        self._is_marked = False
         self._seen: dict[tuple[str, str], Key] = {}
         """The last mark of each node, by disk and ``Key.node``. A removed key leaves no trace there."""
 
@@ -68,52 +65,36 @@ class Scsi:
                 raise ConfigError(f"{disk} is no SCSI disk; with multipath, use Agent=fence_synod_sbd")
             self._keys(disk)
 
-    def arm(self, settings: Settings, me: Boot) -> None:
+    def quorum(self, settings: Settings) -> int:
+        """Return the number of the disks: each must reject the node's writes."""
+        return len(settings.disks)
+
+    def prepare(self, settings: Settings, me: Boot) -> int:
         """Register without a mark first, so that a disk that refuses it resets nothing."""
-        require_free(settings.watchdog)
         plain = key_of(me)
         for disk in settings.disks:
             _register(disk, "--register-ignore", f"--param-sark={plain}")
             for old in self._keys(disk):
                 if old.node == plain.node and old.boot != plain.boot:  # that of an earlier session
                     _out(disk, "--preempt", _REGISTRANTS_ONLY, f"--param-rk={plain}", f"--param-sark={old}")
-        watchdog = Watchdog(settings.watchdog)
-        seconds = watchdog.set_timeout(settings.watchdog_sec)
-        if seconds not in method.WATCHDOG_SEC_RANGE:
-            watchdog.disarm()
-            problem = f"{settings.watchdog} refuses a timeout of {settings.watchdog_sec} s"
-            raise ConfigError(f"{problem}; change the option watchdog_timeout=")
-        self._disks, self._key, self._watchdog = settings.disks, key_of(me, seconds), watchdog
+        self._disks, self._key = settings.disks, key_of(me, settings.watchdog_sec)
+        return settings.watchdog_sec
 
-    def watch(self) -> bool:
-        """Ping the watchdog if all disks have this node's key. The first call turns the key into a mark."""
-        assert self._watchdog is not None
-        plain = self._key._replace(watchdog_sec=0)
-        try:
-            for disk in self._disks:
-                if not self._is_marked and plain in self._keys(disk):
-                    _register(disk, "--register", f"--param-rk={plain}", f"--param-sark={self._key}")
-                if self._key not in self._keys(disk):
-                    return False
-        except SynodError:
-            return True  # the disk may return before the watchdog fires
-        self._is_marked = True
-        self._watchdog.ping()
-        return True
+    def read(self, disk: str) -> Reading:
+        """Look for this node's key. A peer that removes it has reserved the disk."""
+        keys = self._keys(disk)
+        if self._key in keys:
+            return Reading.MARKED
+        is_missing = self._key._replace(watchdog_sec=0) not in keys
+        return Reading.FENCED if is_missing and _is_reserved(disk) else Reading.UNMARKED
 
-    def reset(self) -> None:
-        """Shorten the timeout."""
-        assert self._watchdog is not None
-        self._watchdog.set_timeout(1)
+    def mark(self, disk: str) -> None:
+        """Replace this node's key, or register one."""
+        _register(disk, "--register-ignore", f"--param-sark={self._key}")
 
-    def disarm(self) -> None:
-        """Keep the key: a reservation would end with the registration of its holder."""
-        assert self._watchdog is not None
-        self._watchdog.disarm()
-
-    def locate(self, settings: Settings, target: Boot, limit_sec: int) -> None:
+    def locate(self, settings: Settings, target: Boot, limit_sec: int) -> int:
         """Require that all disks have had the mark."""
-        method.require_time(self._mark(settings, target).wait_sec, limit_sec)
+        return method.require_time(self._mark(settings, target).wait_sec, limit_sec)
 
     def fence(self, settings: Settings, target: Boot) -> None:
         """Remove the key, and wait. The first fencing reserves the disk: all nodes have keys by then."""
@@ -121,10 +102,14 @@ class Scsi:
         for disk in settings.disks:
             _out(disk, "--reserve", _REGISTRANTS_ONLY, own)
             _out(disk, "--preempt-abort", _REGISTRANTS_ONLY, own, f"--param-sark={key}")
-            if key in self._own_keys(disk) or "registrants only" not in _ask(disk, "--read-reservation"):
-                raise RefusedError(f"{disk} still accepts '{target.node}'; see: sg_persist -r {disk}")
+        self._require_rejection(settings, target, key)
         time.sleep(key.wait_sec)
-        self._mark(settings, target)
+        self._require_rejection(settings, target, key)
+
+    def _require_rejection(self, settings: Settings, target: Boot, key: Key) -> None:
+        for disk in settings.disks:
+            if key in self._own_keys(disk) or not _is_reserved(disk):
+                raise RefusedError(f"{disk} still accepts '{target.node}'; see: sg_persist -r {disk}")
 
     def _mark(self, settings: Settings, target: Boot) -> Key:
         wanted = key_of(target)
@@ -164,6 +149,10 @@ def _ask(disk: str, question: str) -> str:
     if status != 0:
         raise StorageError(f"cannot read the SCSI reservations of {disk}; see: sg_persist -k {disk}")
     return output
+
+
+def _is_reserved(disk: str) -> bool:
+    return "registrants only" in _ask(disk, "--read-reservation")
 
 
 def _out(disk: str, *arguments: str) -> None:

@@ -1,18 +1,20 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """synod-fence-disk.service: watches the disks for this node, and answers the fence agents (agents.py).
 
-The main thread watches, and each request has a thread of its own, because any command may hang with its
-disk. If the process ends for any other reason than a complete shutdown, the watchdog resets the machine.
+The main thread pings the watchdog. Each request has a thread of its own, because any command may hang with
+its disk. If the process ends for any other reason than a complete shutdown, the watchdog resets the machine.
 """
 
 import json
 import logging
+import math
 import os
 import signal
 import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -21,21 +23,34 @@ from typing import Final
 from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_SEC
 from synod.early.standard_streams import ensure_standard_streams
 from synod.fence.config import FenceDevice, load_fence
-from synod.fence.disk.agents import BOOT_OPTION, SBD, SCSI, STATUS_OFF, TIMEOUT_OPTION, read_options
-from synod.fence.disk.method import UNIT, Boot, Method, Settings, read_settings
+from synod.fence.disk.agents import (
+    BOOT_OPTION,
+    SBD,
+    SCSI,
+    SILENCE_PREFIX,
+    STATUS_OFF,
+    TIMEOUT_OPTION,
+    read_options,
+)
+from synod.fence.disk.method import MARGIN_SEC, UNIT, Boot, Method, Settings, read_settings
 from synod.fence.disk.sbd import Sbd
 from synod.fence.disk.scsi import Scsi
+from synod.fence.disk.watchdog import Watchdog, require_free
+from synod.fence.disk.watcher import Watcher
 from synod.host.journal import Journal, JournalHandler
 from synod.host.notify import Notifier
 from synod.host.paths import Paths
 from synod.host.priority import lock_memory, share_nice_value
 
-WATCH_SEC: Final = 1.0
+PING_SEC: Final = 0.5
 ADMISSION_SEC: Final = 0.25
 """The interval between two looks at the agent's files. The node's exclusive units wait meanwhile."""
 RETRY_SEC: Final = 2.0
+OFF_SEC: Final = float(MARGIN_SEC)
+"""How long a fenced node is reported as off, for the query that follows. It may have outlasted the wait."""
 UNFENCING_SEC: Final = 30.0
 """How long exclusive units wait for a disk that is missing. The node then runs without this device."""
 
@@ -47,13 +62,13 @@ class Service:
 
     def __init__(self, paths: Paths) -> None:
         self._paths = paths
-        self._methods: Mapping[str, Method] = {SBD: Sbd(paths.fence_disk / "sbd.pid"), SCSI: Scsi()}
+        self._methods: Mapping[str, Method] = {SBD: Sbd(), SCSI: Scsi()}
         self._notifier = Notifier()
-        self._watching: Method | None = None
+        self._watching: tuple[Watcher, Watchdog] | None = None
         self._problem = "this node has not joined its cluster since its boot; see: synodctl status"
         """Why this node does not watch."""
-        self._ended: set[tuple[Method, Settings, Boot]] = set()
-        """The boots that were fenced from here."""
+        self._ended_at: dict[tuple[Method, Settings, Boot], float] = {}
+        """When each boot was last fenced from here, on CLOCK_MONOTONIC."""
         self._give_up = threading.Timer(UNFENCING_SEC, self._settle)
         self.stopped: Final = threading.Event()
 
@@ -69,14 +84,23 @@ class Service:
             pause = ADMISSION_SEC
             if (admitted := self._admitted()) is not None:
                 pause = self._try_arming(*admitted)
-        while self._watching.watch():
-            self._settle()
-            if self.stopped.wait(WATCH_SEC):
-                self._stop(self._watching)
+        watcher, watchdog = self._watching
+        while not watcher.fenced.wait(PING_SEC):
+            if watcher.may_ping:
+                watchdog.ping()
+            if watcher.is_marked:
+                self._settle()
+            if self.stopped.is_set():
+                self._stop(watchdog)
                 return
-        _logger.critical("This node is fenced, or can no longer watch its disks. Resetting the machine.")
-        self._watching.reset()
+        watchdog.set_timeout(1)
+        _logger.critical("This node is fenced. Resetting the machine.")
         self.stopped.wait()  # some drivers stop when their device is closed
+
+    def _renewed_at(self) -> float:
+        with suppress(OSError, ValueError):
+            return int(self._paths.renewed.read_bytes()) / USEC_PER_SEC
+        return -math.inf
 
     def _admitted(self) -> tuple[NodeName, str] | None:
         """Return this node's name and boot, if the cluster has registered them and may run units here."""
@@ -112,10 +136,19 @@ class Service:
                 raise RefusedError(f"{UNIT} has ended while it watched the disks; reboot this node")
         if self._admitted() is None:  # the check may have taken long
             return
-        method.arm(settings, Boot(node=device.port(node), id=boot))
+        require_free(settings.watchdog)
+        seconds = method.prepare(settings, Boot(node=device.port(node), id=boot))
+        watchdog = Watchdog(settings.watchdog)
+        if not 0 < watchdog.set_timeout(seconds) <= seconds:
+            watchdog.disarm()
+            raise ConfigError(
+                f"{settings.watchdog} refuses a timeout of {seconds} s; see synod-fence-disk(8)"
+            )
         with suppress(OSError):
             self._paths.fence_disk_armed.write_text(boot, encoding="utf-8")
-        self._watching = method
+        watcher = Watcher(method, settings, self._renewed_at)
+        watcher.start()
+        self._watching = watcher, watchdog
         text = f"Watching {' '.join(settings.disks)} with {settings.watchdog}."
         _logger.info("%s", text)
         self._notifier.status(text)
@@ -136,12 +169,12 @@ class Service:
         with suppress(OSError):
             self._paths.fence_disk_settled.touch()
 
-    def _stop(self, method: Method) -> None:
+    def _stop(self, watchdog: Watchdog) -> None:
         """Disarm only if that keeps every later proof true."""
         argv = ("systemctl", "is-system-running")
         state = subprocess.run(argv, capture_output=True, text=True, check=False).stdout.strip()
         if state == "stopping" and not self._paths.may_run_units.exists():
-            method.disarm()
+            watchdog.disarm()
         else:
             _logger.critical("Exclusive units may still run, so the watchdog will reset the machine.")
 
@@ -155,30 +188,33 @@ class Service:
     def _serve(self, connection: socket.socket) -> None:
         with connection, suppress(OSError, ValueError), connection.makefile("rb") as reader:
             request = json.loads(reader.readline())
+            reply = {"status": ExitStatus.SUCCESS.value, "output": "", "text": ""}
             try:
-                status, text = self.answer(request["agent"], request["options"]), ""
+                if seconds := self.answer(request["agent"], request["options"]):
+                    reply |= {"status": STATUS_OFF, "output": f"{SILENCE_PREFIX}{seconds}\n"}
             except SynodError as error:
-                status, text = ExitStatus.FAILURE, str(error)
-            connection.sendall(json.dumps({"status": status, "text": text}).encode() + b"\n")
+                reply |= {"status": ExitStatus.FAILURE, "text": str(error)}
+            connection.sendall(json.dumps(reply).encode() + b"\n")
 
     def answer(self, agent: str, options: Mapping[str, str]) -> int:
-        """Return a fence agent's exit status. A node is "on" until this service has ended its boot."""
+        """Run an action. "status" returns the seconds of the wait if a node was just fenced, else 0."""
         method, settings, action = self._methods[agent], read_settings(options), options.get("action")
         target = Boot(node=options.get("plug", ""), id=options.get(BOOT_OPTION, ""))
         if action not in ("status", "off"):
             raise UsageError(f"{agent} has only the actions off, status and metadata")
         if action == "off" and not target.id:
             raise UsageError(f"only a cluster can fence through a disk; try: synodctl fence {target.node}")
-        if method is not self._watching:
+        if self._watching is None or method is not self._watching[0].method:
             method.check(settings)
             raise RefusedError(self._problem if self._watching is None else "this node watches other disks")
-        method.locate(settings, target, int(options.get(TIMEOUT_OPTION, sys.maxsize)))
-        if (method, settings, target) in self._ended:
-            return STATUS_OFF if action == "status" else ExitStatus.SUCCESS
-        if action == "off":
-            method.fence(settings, target)
-            self._ended.add((method, settings, target))
-        return ExitStatus.SUCCESS
+        wait_sec = method.locate(settings, target, int(options.get(TIMEOUT_OPTION, sys.maxsize)))
+        key = method, settings, target
+        if action == "status":
+            return wait_sec if time.monotonic() - self._ended_at.get(key, -math.inf) < OFF_SEC else 0
+        self._ended_at.pop(key, None)
+        method.fence(settings, target)
+        self._ended_at[key] = time.monotonic()
+        return 0
 
 
 def main() -> None:

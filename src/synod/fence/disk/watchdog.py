@@ -43,7 +43,7 @@ class Watchdog:
         except OSError as error:
             problem = _IN_USE if error.errno == errno.EBUSY else f"cannot be opened: {error.strerror}"
             raise RefusedError(f"{path} {problem}") from None
-        self.ping()  # until a write, the kernel may remember sbd's request to stop the device at its close
+        self.ping()  # until a write, the kernel may remember an earlier request to stop at the close
 
     def set_timeout(self, seconds: int) -> int:
         """Also ping. Returns the timeout as the driver has rounded it, or 0 if the driver refuses it."""
