@@ -246,8 +246,8 @@ class State:
 
     @property
     def _is_commit_of_pair_unsaved(self) -> bool:
-        """Whether the next process could not learn the commit index, because the partner may be gone."""
-        return self.leader is None and self._written.commit < self.commit and self.partner is not None
+        """Whether the next process might not learn the commit index, because the partner may be gone."""
+        return self._written.commit < self.commit and self.partner is not None
 
     def send(self, peer: NodeName, message: Message, *, can_wait: bool = False) -> None:
         """Send a message now, or as soon as the current term and vote are durable."""
@@ -266,7 +266,7 @@ class State:
 
         The commit index and the horizon are included, because the horizon must be durable no later than the
         entries that came with it. They cause a write of their own only when a change away from a pair is
-        committed, and when a pair has lost its leader.
+        committed, and after each commit of a pair.
         """
         is_vote_unsaved = self._is_vote_unsaved
         if not (
