@@ -222,13 +222,14 @@ def arms_no_ticket_watchdog(patch: Patch) -> None:
 
 @breaks("4.1")
 def disarms_before_its_departure_is_committed(patch: Patch) -> None:
-    stop = Departure._reconcile_agent_stop
+    stop = Departure.reconcile_agent_stop
 
     def disarm(self: Departure) -> None:
-        self._view.outbox.put(SetWatchdog(until=None))
+        if self._agent_stop_clients:
+            self._view.outbox.put(SetWatchdog(until=None))
         stop(self)
 
-    patch.setattr(Departure, "_reconcile_agent_stop", disarm)
+    patch.setattr(Departure, "reconcile_agent_stop", disarm)
 
 
 @breaks("5.1")

@@ -246,8 +246,6 @@ class Departure:
             self._declare_lost()
         if self._final_clients and self._is_done() and not self._is_awaited() and not self._must_stay():
             self._reply_all(self._final_clients)
-        if self._agent_stop_clients:
-            self._reconcile_agent_stop()
         if self._state is not DepartureState.STAYING:
             self._reconcile_leave()
 
@@ -365,7 +363,10 @@ class Departure:
             self._agent_stop_clients[client] = Usec(view.now + AGENT_STOP_USEC)
             self._is_unmanaging = False
 
-    def _reconcile_agent_stop(self) -> None:
+    def reconcile_agent_stop(self) -> None:
+        """Propose ``unmanaged`` for the clients of an agent stop, and reply once the agent may exit."""
+        if not self._agent_stop_clients:
+            return
         # Wait for the registration, which would otherwise list this node as online again.
         if self._view.is_current and not self._is_unmanaging:
             self._is_unmanaging = True
