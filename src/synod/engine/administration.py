@@ -9,8 +9,9 @@ from functools import partial
 from typing import Final
 
 from synod.base.exits import ExitStatus
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.voters import two_machines
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence import Fencing
@@ -206,12 +207,19 @@ class Administration:
             )
             self.commit(client, command)
 
-    def may_break_tie(self, node: NodeName) -> bool:
-        """Whether a confirm-off of ``node`` takes effect before its commit, by restoring the quorum."""
-        return not self._is_quorate() and node == self._tiebreak.partner and not self._view.is_witness
+    def may_break_tie(self, request: ConfirmOff) -> bool:
+        """Whether a confirm-off takes effect before its commit, by restoring the quorum."""
+        view, tiebreak = self._view, self._tiebreak
+        is_other = request.node != view.me and request.node in two_machines(view.state.nodes)
+        is_possible = request.node == tiebreak.partner or (
+            request.is_forced and is_other and tiebreak.may_be_forced
+        )
+        return is_possible and not self._is_quorate() and not view.is_witness
 
     def break_tie(self, client: int, request: ConfirmOff) -> None:
         """Treat the other of two voters as off, and commit that when the quorum is restored."""
+        if self._tiebreak.partner is None:
+            self._tiebreak.force()
         self._fencing.confirm_off(request.node)
         self._confirming[client] = request
 

@@ -199,6 +199,11 @@ class Node:
         return "" if self.log_core.quorate else f"no quorum: {cause}"
 
     @property
+    def may_be_forced_alone(self) -> bool:
+        """Whether this node has booted without its partner, and a forced confirm-off would let it go on."""
+        return self._components.tiebreak.may_be_forced
+
+    @property
     def tie(self) -> str:
         """Why this voter waits for the other of two voters, and what to do; empty if it does not wait."""
         return self._components.tiebreak.advice
@@ -347,6 +352,8 @@ class Node:
             case events.UnfencingChecked():
                 self.view.set_awaits_unfencing(is_pending=event.is_pending)
                 self.view.outbox.enqueue(self.view.specs)
+            case events.MembershipRefused():
+                components.floating.set_refused(is_refused=event.is_refused)
             case events.HardwareWatchdogRead():
                 components.reporter.set_hardware_watchdog(event.timeout_usec)
             case events.ManagerChecked():
@@ -476,6 +483,8 @@ class Node:
         # After these two, which find out whether the quorum is ending or depends on two voters. The watchdog
         # may then be withdrawn.
         components.watchdog.reconcile()
+        # After the watchdog, which must be disarmed before the agent exits.
+        components.departure.reconcile_agent_stop()
         # After the watchdog: like a gate, a lock is granted and revoked by the state of the lease.
         components.locks.reconcile()
         components.tenures.reconcile()

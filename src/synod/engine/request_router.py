@@ -86,7 +86,7 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             components.departure.leave(client, is_forced=is_forced, is_trial=request.is_trial)
         case InitRequest():
             administration.init_cluster(client, request)
-        case ConfirmOff() if administration.may_break_tie(request.node):
+        case ConfirmOff() if administration.may_break_tie(request):
             administration.break_tie(client, request)
 
         # All others need a quorum. A refusal is definite, while a proposal would have an unknown outcome.

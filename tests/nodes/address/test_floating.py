@@ -4,6 +4,8 @@
 import pytest
 
 from harness.cluster import Cluster, join_pair
+from synod.base.usec import USEC_PER_SEC
+from synod.engine.floating.contacts import BOOT_USEC
 from tests.nodes.labs import needs
 
 pytestmark = [pytest.mark.system, needs(nodes=2)]
@@ -41,8 +43,8 @@ def served_by(cluster: Cluster, node: str, timeout: float = 60) -> None:
     cluster.wait(is_served, f"only {node} has the address, and serves the client", timeout, poll=0.3)
 
 
-def test_a_pair_serves_its_client_after_power_losses_a_partition_and_a_boot_alone(new_lab: Cluster) -> None:
-    cluster = new_lab
+def serve(cluster: Cluster) -> None:
+    """Form the pair, and start the address on node1."""
     join_pair(cluster)
     for node in cluster.members:
         cluster.lab.write(node, "/etc/front.py", SERVER)
@@ -53,6 +55,11 @@ def test_a_pair_serves_its_client_after_power_losses_a_partition_and_a_boot_alon
     cluster.ok("node2", "synodctl", "verify")
     cluster.ok("node2", "systemctl", "start", UNIT)
     served_by(cluster, "node1")
+
+
+def test_a_pair_serves_its_client_after_power_losses_a_partition_and_a_boot_alone(new_lab: Cluster) -> None:
+    cluster = new_lab
+    serve(cluster)
 
     # The client reaches both machines, and follows the later announcement. node1 has to win it back.
     with cluster.isolated(["node1"]):
@@ -82,3 +89,20 @@ def test_a_pair_serves_its_client_after_power_losses_a_partition_and_a_boot_alon
         lambda: cluster.rows("node2")[UNIT]["desired"] == "stopped", "the stop applies to both nodes"
     )
     assert cluster.active(UNIT) == []
+
+
+def test_a_stopped_agent_hands_the_address_over_and_a_removed_node_leaves_it(new_lab: Cluster) -> None:
+    cluster = new_lab
+    serve(cluster)
+    cluster.ok("node1", "systemctl", "stop", "synod.service")
+    served_by(cluster, "node2", timeout=15)  # sooner than the wait for an agent ends
+    cluster.ok("node1", "systemctl", "start", "synod.service")
+    cluster.settle()
+
+    cluster.run("node1", "systemctl", "poweroff", "--no-block")
+    cluster.wait(lambda: cluster.on() == ["node2"], "node1 is off")
+    cluster.wait(lambda: cluster.run("node2", "synodctl", "remove", "node1").returncode == 0, "the removal")
+    cluster.ok("node2", "synodctl", "stop", "--wait", UNIT)
+    cluster.power_on(["node1"])
+    cluster.stays(lambda: not cluster.active(UNIT), "no node has the address", 2 * BOOT_USEC / USEC_PER_SEC)
+    assert "synodctl leave --force" in cluster.run("node1", "synodctl", "status").stdout

@@ -23,6 +23,7 @@ from tests.scenarios.helpers import (
     systemctl,
     u,
     where,
+    with_devices,
 )
 
 EITHER = pytest.mark.parametrize("home", "ab")
@@ -347,3 +348,55 @@ def test_the_agents_can_be_restarted_one_after_the_other(home: str) -> None:
     world.run(20 * SEC)
     assert (where(world, "db"), runs(world, home)) == (home, 1)
     assert confirm_off(world, other(home)) == 0
+
+
+# One machine does not return after a blackout
+
+
+@EITHER
+@pytest.mark.parametrize("survivor", "ab")
+def test_a_node_that_has_booted_alone_continues_when_that_is_forced(home: str, survivor: str) -> None:
+    world, lost = pair(home), NodeName(other(survivor))
+    for machine in world.machines.values():
+        machine.power_cut()
+    world[survivor].power_on()
+    world.run(20 * SEC)
+    assert f"synodctl confirm-off {lost} --force --yes" in advice(world, survivor)
+    assert (confirm_off(world, lost), where(world, "db")) == (ExitStatus.NOT_QUORATE, "")
+    assert synodctl(world, survivor, ConfirmOff(node=lost, is_forced=True)).status == 0
+    becomes(world, lambda: where(world, "db") == survivor, "db runs")
+    returns_quietly(world, survivor)
+
+
+@pytest.mark.parametrize("cause", ["shutdown", "devices"])
+def test_that_is_refused_if_the_other_may_have_continued_without_an_administrator(cause: str) -> None:
+    world = pair("a")
+    if cause == "devices":
+        with_devices(world, "a", "works", "b")
+        world["a"].power_cut()
+    else:
+        world["a"].shut_down(is_reboot=False)
+    becomes(world, lambda: where(world, "db") == "b", "b continues alone", 60 * SEC)
+    world["b"].power_cut()
+    world["a"].power_on()
+    world.run(20 * SEC)
+    assert "confirm-off" not in advice(world, "a")
+    forced = synodctl(world, "a", ConfirmOff(node=NodeName("b"), is_forced=True))
+    assert forced.status == ExitStatus.NOT_QUORATE
+
+
+# The health of a node that is alone
+
+
+@EITHER
+def test_the_health_tells_a_lost_spare_from_a_lost_service(home: str) -> None:
+    world = alone(home)
+    assert "db.service" not in advice(world, home)
+    behave(world, "db", failures=1000)
+    world[home].services.crash(u("db"))
+    world.run(10 * SEC)
+    assert "db.service is down" in advice(world, home)
+    world = pair(home)
+    world[home].power_cut()
+    world.run(20 * SEC)
+    assert f"db.service may be down: it was last seen on {home}" in advice(world, other(home))

@@ -169,3 +169,10 @@ def test_without_a_device_for_it_a_node_is_taken_over_only_after_a_confirmation(
     assert where(world, "db") == ""
     assert synodctl(world, "b", ConfirmOff(node=A)).status == 0
     becomes(world, lambda: where(world, "db") == "b", "b takes over")
+
+
+def test_a_fenced_partner_is_no_reason_to_advise_devices(world: CheckedWorld) -> None:
+    home = where(world, "db")
+    world[other(home)].power_cut()
+    becomes(world, lambda: voters(world) == (home,), "it goes on alone")
+    assert not [one.text for one in world.problems(home) if "give each node a fence device" in one.text]

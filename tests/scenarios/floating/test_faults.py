@@ -5,6 +5,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
+from synod.engine.protocol.events import MembershipRefused
 from synod.engine.protocol.requests import HealthCheckFailed, StopUnits
 from tests.scenarios.floating.groups import (
     LONG,
@@ -286,3 +287,19 @@ def test_the_loss_of_a_parent_moves_nothing() -> None:
     attach(world, x="b", y="b", z="a")
     started(world, "x")["b"].power_cut()
     stays(world, "x", LONG)
+
+
+@pytest.mark.parametrize("is_told_late", [False, True])
+def test_a_node_that_was_removed_while_it_was_off_runs_nothing(*, is_told_late: bool) -> None:
+    world = running("abc", "a", "per-node")
+    world["c"].shut_down(is_reboot=False)
+    world.run(10 * SEC)
+    isolate(world, "c")  # the members refuse its streams
+    world["c"].power_on()
+    becomes(world, lambda: world["c"].agent is not None, "its agent runs")
+    if is_told_late:
+        becomes(world, lambda: serving(world) == "ac", "it takes the others for lost")
+    assert world["c"].agent is not None
+    world["c"].agent.step(MembershipRefused(is_refused=True))
+    becomes(world, lambda: serving(world) == "a", "only a member serves", SEC)
+    stays(world, "a", LONG)

@@ -94,16 +94,18 @@ async def confirm_off(call: Call, params: ConfirmOffParams) -> Pending[None]:
     The engine knows only whether the node's agent answers. Units keep running without one.
     """
     view, name = call.member.node.view, NodeName(params["node"])
-    row = view.state.nodes.get(name)
-    if row is not None and not (row.has_copy or view.is_reachable(name) or params.get("force", False)):
+    row, is_forced = view.state.nodes.get(name), params.get("force", False)
+    needs_force = call.member.node.may_be_forced_alone  # the option then has another meaning
+    if row is not None and not (row.has_copy or view.is_reachable(name) or (is_forced and not needs_force)):
         addresses = split_addresses(row.address)
         answers = await asyncio.gather(*(has_kernel(one, row.port, PROBE_SEC) for one in addresses))
         if address := next(compress(addresses, answers), None):
+            hint = "see: synodctl recover" if needs_force else "add --force"
             raise RefusedError(
                 f"'{name}' is not off: it answers at {address}, and may run units; power it off, or run "
-                "'systemctl start synod' there; if another machine or a firewall answers, add --force"
+                f"'systemctl start synod' there; if another machine or a firewall answers, {hint}"
             )
-    return call.submit(requests.ConfirmOff(node=name))
+    return call.submit(requests.ConfirmOff(node=name, is_forced=is_forced))
 
 
 def parse_role(role: str) -> RequestedRole:

@@ -83,7 +83,8 @@ class Waiters:
                 return requests.LeaveForShutdown()
             case _:
                 view = member.node.view
-                if not (view.ticket_deadlines or any(one.is_shared for one in view.state.tickets.values())):
+                has_shared = any(one.is_shared for one in view.state.tickets.values())
+                if not (view.ticket_deadlines or has_shared or view.claimed):
                     return requests.Unmanage()
                 seen = await self._agent.jobs.read(UnitName("synod.service"))
                 return requests.Unmanage(is_final=seen.job == "stop")

@@ -33,6 +33,7 @@ from synod.base.links import split_addresses
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.node import Node
+from synod.engine.protocol.events import Event, MembershipRefused
 from synod.engine.protocol.requests import Commit, Request
 from synod.log.raft.machine import Raft
 from synod.loop.tasks import spawn
@@ -63,6 +64,9 @@ class Owner(Protocol):
 
     def save_membership(self, membership: Membership) -> None:
         """Replace the membership, on disk first. Raises StorageError."""
+
+    def feed(self, event: Event) -> None:
+        """Pass an event to the engine."""
 
     async def ask(self, request: Request) -> tuple[int, str]:
         """Send a request to the engine, and return the exit status and the text of its reply."""
@@ -117,6 +121,7 @@ class Discovery:
         self._absent: list[NodeName] = []
         self._none_absent_at = -1
         """The index of the last state in which all members were online."""
+        self._refused_by: NodeName | None = None
         self.timer: Final = CoalescedTimer(REPEAT_SEC)
         self.warning = ""
         """The problem with this node's address, for ``synodctl status``; empty if there is none."""
@@ -151,7 +156,7 @@ class Discovery:
             await self.timer.take()
 
     async def _find_missing(self) -> str:
-        """Query the wanted peers without a stream. Return a warning if this node's address is outdated.
+        """Query the wanted peers without a stream. Return a warning if this node or its address is unknown.
 
         If this machine has lost the address, all wanted peers are queried. They still accept the process
         that they know, but would refuse the next agent as a copy.
@@ -160,6 +165,8 @@ class Discovery:
         missing = [one for one in members if not self._streams.process_of(one.name)]
         absent = self._next_absent(has_stream=len(missing) < len(members))
         reports = await self.survey(dict.fromkeys([*(missing if self._link.is_up else members), *absent]))
+        if refuser := self._note_refusals(reports):
+            return f"'{refuser}' has removed this node from the cluster; run here: synodctl leave --force"
         if len(missing) < len(members):
             reports = {one.name: reports[one.name] for one in members if one.name in reports}
         seen = [report.seen_address for report in reports.values() if report.seen_address]
@@ -172,6 +179,24 @@ class Discovery:
             f"this node connects from {seen[0]}, but its recorded address is {own.address}; if the address "
             f"has changed, set Address={seen[0]} in synod.conf and restart synod.service"
         )
+
+    def _note_refusals(self, reports: Mapping[NodeName, Report]) -> NodeName | None:
+        """Return a node with a quorum that takes this one for a stranger, until it or a quorum accepts it.
+
+        Floating units need no quorum, so nothing else would keep them off a machine that was removed.
+        """
+        before = self._refused_by
+        is_accepted = before is not None and bool(
+            self._streams.process_of(before) or (before in reports and reports[before].process)
+        )
+        if is_accepted or self._owner.node.log_core.quorate:
+            self._refused_by = None
+        elif before is None:
+            refusing = (name for name, report in reports.items() if report.is_quorate and not report.process)
+            self._refused_by = next(refusing, None)
+        if self._refused_by != before:
+            self._owner.feed(MembershipRefused(is_refused=self._refused_by is not None))
+        return self._refused_by
 
     def _next_absent(self, *, has_stream: bool) -> list[Member]:
         """Return a few of the members that a cluster with two tiers is not in contact with, in rotation.

@@ -205,7 +205,7 @@ def _as_date(seconds: re.Match[str]) -> str:
 
 @click.command("confirm-off")
 @click.argument("node", type=Node())
-@click.option("--force", is_flag=True, help="Another machine or a firewall answers at the node's address.")
+@click.option("--force", is_flag=True, help="Another machine answers at its address; see also synodctl(1).")
 @click.option("--yes", is_flag=True, help="The machine is powered off; Synod cannot verify this.")
 @request_options
 @pass_session

@@ -79,6 +79,22 @@ class TieBreak:
         return None if partner is None or partner in self._view.connected else partner
 
     @property
+    def may_be_forced(self) -> bool:
+        """Whether this node has booted without its partner, which only an administrator can have left alone.
+
+        After a departure, this node's own log would have the change of the voters.
+        """
+        view, core = self._view, self._log_core
+        if core.partner is not None or not view.is_alone or view.connected:
+            return False
+        has_devices = any(row.fences or row.auxiliary_fences for row in view.state.nodes.values())
+        return len(core.voters) == PAIR and {*core.electors} == {*core.voters} and not has_devices
+
+    def force(self) -> None:
+        """Accept an administrator's word that the partner has not continued alone."""
+        self._log.same_boot()
+
+    @property
     def advice(self) -> str:
         """Why this voter waits for the other of two voters, and what to do; empty if it does not wait."""
         electors, view = self._log_core.electors, self._view
@@ -89,6 +105,11 @@ class TieBreak:
             is_lasting = self._lease.is_expiring and not self._lease.is_abandoned
             text = f"'{other}' is connected but does not vote; see 'synodctl status' there"
             return text if is_lasting else ""
+        if self.may_be_forced:
+            return (
+                f"waiting for '{other}' to return, as this node has booted without it; if it is powered "
+                f"off, and nobody has run confirm-off there, run: synodctl confirm-off {other} --force --yes"
+            )
         if self.partner is None:
             return (
                 f"waiting for '{other}' to return: it may have continued alone while this node was off; "

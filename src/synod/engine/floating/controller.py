@@ -78,6 +78,11 @@ class FloatingUnits:
         view.share_floating(self._claimed, self._independent)
         self.deadline: Usec | None = None
         """When reconcile() must be called."""
+        self._is_refused = False
+
+    def set_refused(self, *, is_refused: bool) -> None:
+        """Record whether the cluster has removed this node, which its own log does not show."""
+        self._is_refused = is_refused
 
     def note(self, units: Iterable[UnitName]) -> None:
         """Follow the adopted annotations of these units."""
@@ -148,7 +153,7 @@ class FloatingUnits:
         """Let the groups and their companions start without a current state. Return whether any is new."""
         view = self._view
         units: dict[UnitName, None] = {}
-        if is_informed and not view.is_current:
+        if is_informed and not (view.is_current or self._is_refused):
             units = dict.fromkeys((*self._specs, *floating.companions(view.state, self._specs)))
         new = [unit for unit in units if unit not in self._independent]
         view.outbox.enqueue(new)
@@ -217,7 +222,8 @@ class FloatingUnits:
     ) -> Offer:
         view, node = self._view, self._view.state.nodes[self._view.me]
         is_holding = group.claim is Claim.HOLDING
-        is_departing = view.is_shutting_down or view.is_leaving or node.state is NodeState.LEFT
+        has_left = node.state is NodeState.LEFT or self._is_refused
+        is_departing = view.is_shutting_down or view.is_leaving or has_left
         is_kept = is_holding and view.state.is_paused
         is_closed = (node.is_drained or view.is_agent_ending) and not is_kept
         is_unclear = any(view.observed(unit).is_unclear for unit in group.specs)

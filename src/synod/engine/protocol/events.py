@@ -297,6 +297,13 @@ class WatchdogChecked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MembershipRefused:
+    """Whether a node with a quorum denies that this node is a member, as after ``synodctl remove``."""
+
+    is_refused: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class UnfencingChecked:
     """Whether this node has yet to make itself known to the disks through which it is fenced."""
 
@@ -458,6 +465,7 @@ Event = (
     | TimerRead
     | StopFollowed
     | UnfencingChecked
+    | MembershipRefused
 )
 
 

@@ -242,6 +242,8 @@ class ConfirmOff:
     """``synodctl confirm-off NODE``: an administrator confirms that the machine is powered off."""
 
     node: NodeName
+    is_forced: bool = False
+    """Also confirms that the other of two machines has not continued alone while this one was off."""
 
 
 FENCE_ACTIONS: Final = ("off", "reboot")

@@ -389,7 +389,8 @@ def _warnings(node: Node) -> list[str]:
     stuck = [name for name in running if not is_survived(node.state, name, node.log_core.voters)]
     specs = [row.spec for row in node.state.rows.values() if row.spec is not None]
     needs_no_quorum = any(one.is_floating for one in specs) and not any(one.is_exclusive for one in specs)
-    if len(running) < 2 or not stuck or needs_no_quorum:
+    is_half = node.view.has_partner and any(nodes[name].state is not NodeState.ONLINE for name in running)
+    if len(running) < 2 or not stuck or needs_no_quorum or is_half:  # the absent node has its own warning
         return []
     text = f"if {' or '.join(stuck)} fails, the cluster loses its quorum and cannot take over any units"
     if len(running) == PAIR:

@@ -46,6 +46,8 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         health = Health.CRITICAL if is_down or conflict or is_stuck or dangers else health
     else:
         states, reason, health = _local_states(node, row), _reason_without_quorum(node, row), None
+        if node.view.is_alone and (outage := _outage_while_alone(node, row, states)):
+            reason, health = outage, Health.CRITICAL
     return {
         "unit": row.unit,
         "desired": row.desired.value if row.desired is not None else "stopped",
@@ -85,6 +87,20 @@ def _reason_without_quorum(node: Node, row: Row) -> str:
         verb = "was stopped" if view.observed(unit).is_still else "must stop"
         return f"{unit} {verb} here: {cause}; its state elsewhere is unknown"
     return f"{unit} has an unknown state on the other nodes: {cause}"
+
+
+def _outage_while_alone(node: Node, row: Row, states: States) -> str:
+    """Describe a wanted unit that does not run on the last of two machines; "" for any other unit.
+
+    The missing quorum is critical in either case, and would not tell a lost spare from a lost service.
+    """
+    view, unit = node.view, row.unit
+    is_wanted = row.is_due and not is_batch(node.state.rows, row)
+    if not is_wanted or not view.are_units_read or view.observed(unit).is_up:
+        return ""
+    if others := [name for name in states if name != view.me]:
+        return f"{unit} may be down: it was last seen on {others[0]}, which this node has lost"
+    return f"{unit} is down: it is {view.observed(unit).active} here, and there is no quorum"
 
 
 def _last_seen_on(result: CheckResult, states: States) -> list[NodeName]:

@@ -62,6 +62,7 @@ class SameBoot:
     """A committed entry was proposed by this node since its machine has booted, by an earlier process.
 
     The machine has not been off since, so the other of two voters has not continued alone (see two_node.py).
+    An administrator may also vouch for that.
     """
 
 

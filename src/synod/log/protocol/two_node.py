@@ -14,7 +14,8 @@ conditions. The tests have a mutation that removes each of them.
    is in transit. Messages from the partner show only that it was running, not that it knows of this node's
    restart. After that commit, the partner can continue alone only with a new proof that this node is off,
    which ends this run of the node. So a new process on a machine that has not been off inherits this
-   condition (the event SameBoot).
+   condition (the event SameBoot). If only an administrator can have given that proof, their word that
+   they have not takes the place of this condition.
 3. The proof is newer than the last message from the partner. It does not apply to a partner that has
    restarted since.
 4. The device or the administrator reports the truth. A quorum could not check that, and none is required.
