@@ -202,3 +202,15 @@ def test_a_new_header_with_a_shorter_wait_gets_no_mark(method: Sbd, new_disks: D
     with pytest.raises(SynodError, match="have changed"):
         method.mark(disk)
     assert sbd(disk, "list") == ""
+
+
+def test_a_slot_is_found_whatever_the_case_of_its_name(method: Sbd, new_disks: Disks) -> None:
+    """sbd 1.5.2 ignores the case, so "allocate" adds no slot to a disk that another cluster has used."""
+    (disk,) = new_disks(1)
+    sbd(disk, "-1", "3", "-2", "0", "-4", str(MSGWAIT_SEC), "create")
+    sbd(disk, "allocate", "NODE1")
+    boot = Boot(node="Node1", id="boot-1")
+    method.prepare(settings([disk]), boot)
+    method.mark(disk)
+    assert method.read(disk) is Reading.MARKED
+    assert method.locate(settings([disk]), boot, 20) == MSGWAIT_SEC

@@ -103,12 +103,12 @@ class Sbd:
         node, known = self._me.node, self._mailboxes.get(disk)
         if known is not None and _read_mailbox(disk, known[0]) == known[1]:
             return Reading.MARKED
-        slot = _slots(disk).get(node, _Slot())
+        slot = _Table(disk)[node]
         if slot.message in _FATAL and (known is not None or slot.sender == self._mark):
             return Reading.FENCED
         if (slot.message, slot.sender) == (_CLEAR, self._mark):
             sector = _read_mailbox(disk, slot.number)
-            if self._mark.encode() in sector and _slots(disk).get(node) == slot:
+            if self._mark.encode() in sector and _Table(disk)[node] == slot:
                 self._mailboxes[disk] = slot.number, sector
             return Reading.MARKED
         return Reading.UNMARKED
@@ -118,7 +118,7 @@ class Sbd:
         node = self._me.node
         if read_timeouts(disk).watchdog < self._watchdog_sec:
             raise ConfigError(f"the timeouts of {disk} have changed; reboot this node")
-        if node not in _slots(disk):
+        if _Table(disk)[node].number < 0:
             _run(disk, "allocate", node)
         _send([disk], node, _CLEAR, self._mark, 1)
 
@@ -143,10 +143,10 @@ class Sbd:
         self, disks: Sequence[str], target: Boot, messages: Collection[str] = (_CLEAR, _RESET)
     ) -> list[str]:
         """Return the disks with one of these messages and the target's mark, if they are a majority."""
-        tables = _of_majority(disks, _slots)
-        if any(table.get(self._me.node, _Slot()).message == _RESET for table in tables.values()):
+        tables = _of_majority(disks, _Table)
+        if any(table[self._me.node].message == _RESET for table in tables.values()):
             raise method.fenced_itself()
-        slots = {disk: table.get(target.node, _Slot()) for disk, table in tables.items()}
+        slots = {disk: table[target.node] for disk, table in tables.items()}
         mark = _mark(target, disks)
         marked = [
             disk
@@ -178,12 +178,23 @@ def _require_readable(disk: str) -> None:
         raise StorageError(f"{disk} cannot be read; check the path to the disk")
 
 
-def _slots(disk: str) -> dict[str, _Slot]:
-    status, output = _run(disk, "list")
-    if status != 0:
-        raise StorageError(f"{disk} cannot be read; check the path to the disk")
-    rows = (line.split("\t") for line in output.splitlines())
-    return {row[1]: _Slot(int(row[0]), *row[2:]) for row in rows if len(row[1:]) == len(_Slot._fields)}
+class _Table:
+    """The slots of a disk."""
+
+    def __init__(self, disk: str) -> None:
+        status, output = _run(disk, "list")
+        if status != 0:
+            raise StorageError(f"{disk} cannot be read; check the path to the disk")
+        rows = [line.split("\t") for line in output.splitlines()]
+        self._slots = {
+            row[1].lower(): _Slot(int(row[0]), *row[2:])
+            for row in rows
+            if len(row[1:]) == len(_Slot._fields)
+        }
+
+    def __getitem__(self, node: str) -> _Slot:
+        """Return a node's slot, with the number -1 if it has none. Like sbd, ignore the case of its name."""
+        return self._slots.get(node.lower(), _Slot())
 
 
 def _read_mailbox(disk: str, number: int) -> bytes:
@@ -254,10 +265,8 @@ def _send(disks: Sequence[str], node: str, message: str, sender: str, needed: in
     try:
         while len(written) < needed and time.monotonic() < end:
             time.sleep(_POLL_SEC)
-            tables = _each(disks, _slots, needed)[0]
-            written = [
-                disk for disk, table in tables.items() if table.get(node, _Slot())[1:] == (message, sender)
-            ]
+            tables = _each(disks, _Table, needed)[0]
+            written = [disk for disk, table in tables.items() if table[node][1:] == (message, sender)]
     finally:
         for child in children:  # they would only sleep for msgwait
             os.killpg(child.pid, signal.SIGKILL)
