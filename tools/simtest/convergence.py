@@ -287,6 +287,8 @@ def _divergence_of(world: CheckedWorld, node: Node, unit: UnitName) -> str:
             return f"{unit} runs on {running}, granted to {granted}"
         if any(grant.is_revoked for grant in row.grants.values()):
             return f"{unit} still has a revoked grant"
+        if len(granted) > len(running) and world.clock.now < world.history.ended.get(unit, 0) + POLL_USEC:
+            return f"{unit} has just ended, and the log has yet to record that"
         if row.desired is not Desired.STARTED and granted:
             return f"{unit} should not run but is granted to {granted}"
     return ""
