@@ -177,6 +177,19 @@ def test_a_slow_boot_after_a_blackout_is_not_switched_off(is_demanded: bool) -> 
     assert rack.switched == []
 
 
+def test_neither_is_it_by_agents_that_have_started_after_their_boots() -> None:
+    rack = Rack()
+    rack.black_out(missing="b")
+    for name in "ac":
+        rack.world[name].is_agent_wanted = False
+    rack.world.run(5 * SEC)
+    for name in "ac":
+        rack.world[name].is_agent_wanted = True
+        rack.world[name].start_agent_later(0)
+    rack.boot_slowly("b", 120 * SEC)
+    assert rack.switched == []
+
+
 @pytest.mark.parametrize(("has_power", "seconds"), [(False, 25), (True, 200)])
 def test_a_node_that_does_not_return_from_a_blackout_is_fenced(has_power: bool, seconds: int) -> None:
     rack = Rack()

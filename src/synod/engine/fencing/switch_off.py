@@ -61,7 +61,9 @@ class SwitchOff:
         self._detector = detector
         self._tiebreak = tiebreak
         self._fencing = fencing
-        self._has_booted: Final = view.is_booting
+        self._is_booting: Final = view.is_booting
+        self._has_booted = view.is_booting
+        """Whether this agent has started during a boot, or is the first to register that boot."""
         self._registered_at: Usec | None = None
         self._watched: dict[NodeName, None] = {}
         """The nodes whose last verdict was not SPARE."""
@@ -84,6 +86,8 @@ class SwitchOff:
         view, partner = self._view, self._tiebreak.partner
         if self._registered_at is None and view.is_registered:
             self._registered_at = view.now
+        elif self._registered_at is None and (own := view.state.nodes.get(view.me)) is not None:
+            self._has_booted = self._is_booting or not own.is_same_boot(view.boot)
         self._fencing.withdraw_needless()
         before, self._watched = self._watched, {}
         for name in dict.fromkeys([*self._detector.missing, *([partner] if partner else ())]):
