@@ -202,8 +202,15 @@ bench-sites: charts deb ## compare tickets with booth: failover time and overlap
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.sites --kinds "$(KINDS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
-bench-ordering: charts deb ## compare starts on three nodes with plain systemd, and measure the cost of 1,000 units (3 minutes)
+bench-ordering: charts deb ## compare starts on three nodes with plain systemd, and guard their cost against the last release (5 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \
+		$(if $(ROUNDS),--rounds $(ROUNDS))
+
+# make bench-footprint KEYS=memory,reload measures only these two of memory, reload, attribute, takeover, restart and
+# addresses.
+.PHONY: bench-footprint
+bench-footprint: host deb ## measure the memory of a node, and the cost of a reload, an attribute and a takeover (20 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.footprint --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 # make bench-scale NODES=12 KEYS=idle,busy boots fewer nodes, and measures only these two of idle, detection, busy and

@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts corosync and Pacemaker on the nodes of a lab that has their packages."""
+"""Starts corosync and Pacemaker in a lab that has their packages, and writes their resources."""
 
 from typing import Final
 
 from harness.cluster import NODES, Cluster
+
+MONITOR_SEC: Final = 10
+"""The interval of the monitor operations, which has no default."""
 
 # The packages have started a cluster of one on each node; an orderly stop of it would take 20 s.
 _FORGET: Final = """set -e
@@ -30,6 +33,15 @@ _NODE: Final = """    node {{
         ring0_addr: {address}
     }}
 """
+
+
+def primitive(name: str, agent: str, /, **parameters: str) -> str:
+    """Return the XML of a monitored resource of ocf:heartbeat:AGENT. The values are not escaped."""
+    pairs = (f'<nvpair id="{name}-{key}" name="{key}" value="{text}"/>' for key, text in parameters.items())
+    return f"""<primitive id="{name}" class="ocf" provider="heartbeat" type="{agent}">
+    <instance_attributes id="{name}-parameters">{"".join(pairs)}</instance_attributes>
+    <operations><op id="{name}-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
+</primitive>"""
 
 
 def reset_pacemaker(cluster: Cluster) -> None:

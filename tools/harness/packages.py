@@ -35,11 +35,9 @@ SERVICES: Final = (
     "ipmitool",
 )
 """All that the tests run on nodes, but no program of Pacemaker: resource agents must work without those."""
+PACEMAKER: Final = ("corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents")
 PACEMAKER_AND_POSTGRESQL: Final = (
-    "corosync",
-    "pacemaker",
-    "pacemaker-cli-utils",
-    "resource-agents",
+    *PACEMAKER,
     "resource-agents-paf",
     "e2fsprogs",
     "kmod",

@@ -62,6 +62,8 @@ class Measure:
     unit: str
     goal: str = ""
     """Printed in Synod's row."""
+    peer: str = ""
+    """Replaces the ``baseline`` of the comparison for this measure."""
 
 
 class Comparison:
@@ -99,7 +101,7 @@ class Comparison:
     def ratio(self, measure: Measure, system: str = "") -> float | None:
         """Return the ratio of a system, by default the first of ``compared``; None if values are missing."""
         found = self.of(measure)
-        values, baseline = found.get(system or self.compared[0]), found.get(self.baseline)
+        values, baseline = found.get(system or self.compared[0]), found.get(measure.peer or self.baseline)
         return statistics.median(values) / statistics.median(baseline) if values and baseline else None
 
     def ratios(self, measures: Iterable[Measure], digits: int) -> dict[str, float | None]:

@@ -8,9 +8,10 @@ import json
 
 import pytest
 
-from bench.failover.pacemaker import Pacemaker, primitive
+from bench.failover.pacemaker import Pacemaker
 from bench.failover.system import ADDRESS, APP, DB, GROUP_ADDRESS, unit_file
 from harness.cluster import Cluster, join_all
+from harness.pacemaker import primitive
 from tests.nodes.labs import needs
 
 pytestmark = pytest.mark.system

@@ -37,12 +37,13 @@ from bench.failover.figures import (
     Figures,
 )
 from bench.failover.ours import ADDRESS_UNIT, GROUP, PLAIN_APP, PLAIN_UNIT, Ours, OursFast
-from bench.failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
+from bench.failover.pacemaker import Pacemaker
 from bench.failover.promotion import RELEASE, Database, OurDatabase, PacemakerDatabase
 from bench.failover.system import GROUP_ADDRESS, GROUP_UNITS, TIMER_SEC, UNITS, System
-from harness import chart, command, jobs
+from harness import chart, command, jobs, keepalived
 from harness.cluster import boot
-from harness.packages import PACEMAKER_AND_POSTGRESQL
+from harness.pacemaker import MONITOR_SEC
+from harness.packages import PACEMAKER, PACEMAKER_AND_POSTGRESQL
 from harness.results import Measure
 from harness.witness import journal
 from harness.witness.copies import Overlap, overlaps
@@ -213,7 +214,7 @@ def _measure_units(
             for kind in ((Ours, OursFast) if loses_power else (Ours,))
         ]
         if has_pacemaker:
-            peer = boot(Pacemaker.lab_name, release=options.release, packages=PACKAGES)
+            peer = boot(Pacemaker.lab_name, release=options.release, packages=PACEMAKER)
             bench.systems.append(Pacemaker(stack.enter_context(peer)))
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
         bench.replies = {system.name: scratch / system.name for system in bench.systems}
@@ -256,7 +257,7 @@ def _measure_pairs(bench: Bench, options: argparse.Namespace) -> None:
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
         ours = boot(pair.OurPair.lab_name, 2, release=options.release, deb=options.deb)
-        theirs = boot(pair.KeepalivedPair.lab_name, 2, release=options.release, packages=pair.PACKAGES)
+        theirs = boot(pair.KeepalivedPair.lab_name, 2, release=options.release, packages=keepalived.PACKAGES)
         pairs = [
             kind(stack.enter_context(lab), scratch / kind.name)
             for kind, lab in ((pair.OurPair, ours), (pair.KeepalivedPair, theirs))
@@ -308,10 +309,10 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
 def _absence_of_pacemaker(release: str) -> str:
     """Return why Pacemaker cannot be measured, nothing if it can; the first time it takes half a minute."""
     try:
-        rootfs.prepare(release, PACKAGES, None)
+        rootfs.prepare(release, PACEMAKER, None)
     except SynodError as error:
         reason = textwrap.shorten(str(error), _REASON_CHARACTERS_MAX, placeholder=" ...")
-        return f"no nodes with {', '.join(PACKAGES)}: {reason}"
+        return f"no nodes with {', '.join(PACEMAKER)}: {reason}"
     return ""
 
 

@@ -21,11 +21,8 @@ from bench.failover.system import (
     System,
 )
 from harness.cluster import NODES
-from harness.pacemaker import start_pacemaker
+from harness.pacemaker import MONITOR_SEC, start_pacemaker
 from synod.lab import fence
-
-PACKAGES: Final = ("corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents")
-MONITOR_SEC: Final = 10
 
 _UNIT: Final = f"""<primitive id="{{name}}" class="systemd" type="{{name}}">
     <operations><op id="{{name}}-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
@@ -62,15 +59,6 @@ _DEVICE: Final = """<primitive id="switch" class="stonith" type="fence_synod_lab
     </instance_attributes>
 </primitive>"""
 _FORM_SEC: Final = 60.0
-
-
-def primitive(name: str, agent: str, /, **parameters: str) -> str:
-    """Return the XML of a monitored resource of ocf:heartbeat:AGENT. The values are not escaped."""
-    pairs = (f'<nvpair id="{name}-{key}" name="{key}" value="{text}"/>' for key, text in parameters.items())
-    return f"""<primitive id="{name}" class="ocf" provider="heartbeat" type="{agent}">
-    <instance_attributes id="{name}-parameters">{"".join(pairs)}</instance_attributes>
-    <operations><op id="{name}-monitor" name="monitor" interval="{MONITOR_SEC}s"/></operations>
-</primitive>"""
 
 
 class Pacemaker(System):

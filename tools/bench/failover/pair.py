@@ -14,26 +14,16 @@ from bench.failover import trial
 from bench.failover.figures import KEEPALIVED
 from bench.failover.ours import ADDRESS_UNIT
 from bench.failover.system import ADDRESS, PREFIX_LENGTH
+from harness import keepalived
 from harness.cluster import Cluster, clock, join_pair
+from harness.keepalived import ADVERTISEMENT_SEC
 from harness.results import OURS
 from harness.witness import silence
 from harness.witness.outside import Client
 from synod.base.errors import SynodError
 
-PACKAGES: Final = ("keepalived",)
-ADVERTISEMENT_SEC: Final = 1.0
-"""keepalived's default interval. Its gap depends on when in that interval the power fails."""
 _CALM_SEC: Final = 5.0
 """The time after a boot before the next power loss; longer than keepalived listens for a master."""
-_KEEPALIVED: Final = f"""vrrp_instance bench {{
-    interface eth0
-    virtual_router_id 1
-    nopreempt
-    virtual_ipaddress {{
-        {ADDRESS}/{PREFIX_LENGTH}
-    }}
-}}
-"""
 
 
 class Pair(ABC):
@@ -125,16 +115,14 @@ class OurPair(Pair):
 
 
 class KeepalivedPair(Pair):
-    """Debian's keepalived with the shortest configuration that moves nothing back."""
+    """Debian's keepalived."""
 
     name: ClassVar[str] = KEEPALIVED
     lab_name: ClassVar[str] = "bfk"
 
     def set_up(self) -> None:
-        """Write keepalived.conf, and start the service, which the package has enabled."""
-        for node in self.cluster.members:
-            self.cluster.lab.write(node, "/etc/keepalived/keepalived.conf", _KEEPALIVED)
-        self.cluster.everywhere("systemctl", "restart", "keepalived.service")
+        """Configure and start keepalived."""
+        keepalived.start(self.cluster, [f"{ADDRESS}/{PREFIX_LENGTH}"])
 
     def is_whole(self) -> bool:
         """Return whether the service runs on both machines."""

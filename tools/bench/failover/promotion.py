@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from bench.failover.ours import ADDRESS_UNIT, Ours
-from bench.failover.pacemaker import MONITOR_SEC, Pacemaker, primitive
+from bench.failover.pacemaker import Pacemaker
 from bench.failover.system import ADDRESS, PREFIX_LENGTH, System, follows
 from bench.failover.trial import RECOVERY_SEC
 from harness import pgsqlms
 from harness.cluster import NODES, clock, join_all
+from harness.pacemaker import MONITOR_SEC, primitive
 from harness.pgsqlms import PEER, PRIMARY_SCORE, STANDBY_SCORE, query
 from synod.base.errors import SynodError
 

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make bench-ordering``: times the same starts on one node with plain systemd, and on three with Synod.
 
-The tool guards against regressions: the exit status is 1 if a ratio exceeds its limit in figures.py, and as
-in synodctl(1) if the run fails. Prints a table and, as the last line, one JSON object; the chart goes to
-build/bench/. The lab is also removed on SIGTERM and Ctrl-C; after a SIGKILL, the next run removes it.
+The tool guards against regressions: the exit status is 1 if a start costs more than in the last release, by
+the limits in figures.py, and as in synodctl(1) if the run fails. Prints tables and, as the last line, one
+JSON object; the chart goes to build/bench/. The labs are also removed on SIGTERM and Ctrl-C; after a
+SIGKILL, the next run removes them.
 """
 
 import argparse
@@ -12,11 +13,12 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from bench.ordering import idle, units
+from bench.ordering import costs, idle, units
 from bench.ordering.figures import (
     CHAIN,
     FAN,
     GATED,
+    GUARDED,
     PROVIDER_DOWN,
     PROVIDER_UP,
     STANDING,
@@ -25,9 +27,9 @@ from bench.ordering.figures import (
 )
 from bench.ordering.shapes import Shape, Unit, chain, fan
 from bench.ordering.units import ALONE
-from harness import chart, command
+from harness import builds, chart, command
 from harness.cluster import NODES, Cluster, boot
-from harness.results import Measure
+from harness.results import OURS, Measure
 
 _PAIR: Final = chain("pair", 2)
 _BASE: Final = Unit(name="base.service", node=NODES[0])
@@ -58,22 +60,28 @@ def main() -> int:
 
 def _measure(options: argparse.Namespace) -> int:
     begin, figures = time.monotonic(), Figures()
+    every = [unit for shape in SHAPES.values() for unit in shape.units]
+    last_release = builds.package_of(builds.LAST_RELEASE, options.output)
     with boot("bor", len((*NODES, ALONE)), release=options.release, deb=options.deb) as cluster:
         cluster.ask_sec, cluster.wait_sec = 60.0, 120.0  # an agent is busy for long with 1,000 new units
-        units.set_up(cluster, [unit for shape in SHAPES.values() for unit in shape.units])
-        cluster.write_units({unit.name: unit.alone() for unit in (_GATE, _GATED)}, [ALONE])
+        units.set_up_alone(cluster, [*every, _GATE, _GATED])
+        units.set_up(cluster, every)
+        with boot("boo", release=options.release, deb=last_release) as older:
+            units.set_up(older, every)
+            clusters = {builds.LAST_RELEASE: older, OURS: cluster}
+            used = costs.measure(clusters, {start: SHAPES[start] for start in GUARDED}, options.rounds)
         for system in SYSTEMS:
             units.start(cluster, system, _BASE)
         for number in range(options.rounds):
             _run_round(cluster, figures, f"round {number + 1} of {options.rounds}")
         seen = idle.measure(cluster)
-    print("", *figures.table(), "", *seen.lines(), _NOTES, sep="\n")
+    print("", *figures.table(), "", *used.table(), "", *seen.lines(), _NOTES, sep="\n")
     picture = chart.save(chart.dots(figures), options.output / "ordering.svg")
     print(f"chart: {picture}; all of it took {time.monotonic() - begin:.0f} s")
-    for text in figures.regressions():
+    for text in used.regressions():
         print(f"bench-ordering: {text}", file=sys.stderr)
-    print(figures.result(seen), flush=True)
-    return 1 if figures.regressions() else 0
+    print(figures.result(seen, used), flush=True)
+    return 1 if used.regressions() else 0
 
 
 def _run_round(cluster: Cluster, figures: Figures, title: str) -> None:

@@ -19,11 +19,15 @@ _STARTER: Final = Path(__file__).with_name("starter.py").read_text(encoding="utf
 
 
 def set_up(cluster: Cluster, units: Sequence[Unit]) -> None:
-    """Form the cluster, and install the units on all four nodes."""
-    cluster.ok(ALONE, "systemctl", "disable", "--now", "synod.service", "synod.target")
+    """Form the cluster, and install the units on its members."""
     join_all(cluster)
-    cluster.write_units({unit.name: unit.alone() for unit in units}, [ALONE])
     cluster.place({unit.name: unit.annotated() for unit in units})
+
+
+def set_up_alone(cluster: Cluster, units: Sequence[Unit]) -> None:
+    """Install the units on the fourth node."""
+    cluster.ok(ALONE, "systemctl", "disable", "--now", "synod.service", "synod.target")
+    cluster.write_units({unit.name: unit.alone() for unit in units}, [ALONE])
 
 
 def start(cluster: Cluster, system: str, unit: Unit) -> float:

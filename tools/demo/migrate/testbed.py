@@ -3,10 +3,11 @@
 
 from typing import Final
 
-from bench.failover.pacemaker import Pacemaker, primitive
+from bench.failover.pacemaker import Pacemaker
 from bench.failover.system import ADDRESS, PREFIX_LENGTH
 from harness import disk
 from harness.cluster import Cluster
+from harness.pacemaker import primitive
 
 CLIENT: Final = "node1"
 """The node that runs the client. It has no access to the disk."""

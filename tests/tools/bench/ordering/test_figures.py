@@ -7,9 +7,23 @@ from itertools import pairwise
 
 import pytest
 
-from bench.ordering.figures import CHAIN, FAN, GATED, OURS, PLAIN, PROVIDER_DOWN, PROVIDER_UP, Figures, Idle
+from bench.ordering.figures import (
+    CALLS,
+    CHAIN,
+    CPU,
+    ENTRIES,
+    FAN,
+    GATED,
+    OURS,
+    PLAIN,
+    PROCESSES,
+    Costs,
+    Figures,
+    Idle,
+)
 from bench.ordering.shapes import Shape, Unit, chain, fan
 from harness import chart
+from harness.builds import LAST_RELEASE
 
 IDLE = Idle(units=1000, cpu_percent=0.5, follower_cpu_percent=0.25, reloads=0, agent_kb=3.0, manager_kb=1.0)
 
@@ -28,24 +42,28 @@ def test_a_ratio_is_our_median_by_that_of_plain_systemd():
     assert compared().ratio(FAN) is None
 
 
-@pytest.mark.parametrize(
-    ("measure", "limit"), [(PROVIDER_UP, 2.0), (PROVIDER_DOWN, 2.4), (CHAIN, 5), (FAN, 5)]
-)
-def test_a_ratio_above_its_limit_is_a_regression(measure, limit):
-    figures = Figures()
-    figures.add(measure, PLAIN, 1.0)
-    figures.add(measure, OURS, limit)
-    assert figures.regressions() == []
-    figures.add(measure, OURS, limit + 0.1)
-    (text,) = figures.regressions()
-    assert text.startswith(f"{measure.name} is {limit + 0.05:.2f} times")
+@pytest.mark.parametrize(("cost", "limit"), [(CPU, 1.25), (CALLS, 1.1), (ENTRIES, 1.1), (PROCESSES, 1.1)])
+def test_a_cost_above_its_limit_is_a_regression(cost, limit):
+    costs = Costs()
+    costs.record(CHAIN, LAST_RELEASE, {cost: 1.0})
+    costs.record(CHAIN, OURS, {cost: limit})
+    assert costs.regressions() == []
+    costs.record(CHAIN, OURS, {cost: limit + 0.1})
+    (text,) = costs.regressions()
+    assert text.startswith(f"chain20_{cost.name} is {limit + 0.05:.2f} times")
 
 
 def test_the_last_line_has_every_ratio():
-    said = json.loads(compared().result(IDLE))
+    costs = Costs()
+    costs.record(FAN, LAST_RELEASE, {CALLS: 200})
+    costs.record(FAN, OURS, {CALLS: 100})
+    said = json.loads(compared().result(IDLE, costs))
     assert said["bench"] == "ordering"
-    unmeasured = dict.fromkeys(("provider_up", "standing", "provider_down", "fan50"))
-    assert said["ratios"] == {"chain20": 2.0, **unmeasured}
+    assert {name: ratio for name, ratio in said["ratios"].items() if ratio} == {
+        "chain20": 2.0,
+        "fan50_calls": 0.5,
+    }
+    assert said["ratios"]["provider_up"] is None
     assert said["figures"]["chain20_synod_median_s"] == 0.3
     assert said["figures"]["idle_cpu_percent"] == 0.5
     assert said["figures"]["idle_follower_cpu_percent"] == 0.25
