@@ -230,14 +230,14 @@ class Cluster:
         argv = ("grep", "-qs", "[1-9]", "/run/synod/watchdog-deadline")
         return [node for node in self.on() if self.run(node, *argv).returncode == 0]
 
+    def have_devices(self) -> bool:
+        """Return whether the log shows that each member can fence all others."""
+        rows = self.state(self.members[0]).nodes
+        return all({node, *rows[node].fences} >= set(self.members) for node in self.members)
+
     def wait_devices(self) -> None:
-        """Wait until the log shows that each member can fence all others."""
-
-        def is_complete() -> bool:
-            rows = self.state(self.members[0]).nodes
-            return all({node, *rows[node].fences} >= set(self.members) for node in self.members)
-
-        self.wait(is_complete, "all fence devices have passed their checks", _SETTLE_SEC, poll=0.2)
+        """Wait until ``have_devices``."""
+        self.wait(self.have_devices, "all fence devices have passed their checks", _SETTLE_SEC, poll=0.2)
 
     def demand_devices(self) -> None:
         """Set FenceProof=device, and wait until the fence devices have replaced all watchdogs."""

@@ -13,6 +13,7 @@ from harness.cluster import Cluster, at_once
 from harness.examples.document import COPY, following, read_blocks
 from harness.examples.pairs import EXAMPLES
 from synod.lab.kernel import PRIVATE_DISKS
+from synod.lab.process import LabError
 
 PAIR: Final = ("node1", "node2")
 ARRAY: Final = "node3"
@@ -22,6 +23,7 @@ DATA_LUN, SBD_LUN = 0, 1
 WAIT_SEC: Final = 90.0
 
 _EXAMPLE: Final = EXAMPLES / "shared-disk"
+_SETTLED: Final = "/run/synod-fence-disk/settled"
 _LUNS: Final = {"/dev/disk/by-id/scsi-data-disk": DATA_LUN, "/dev/disk/by-id/scsi-small-disk": SBD_LUN}
 
 
@@ -61,16 +63,22 @@ def follow(pair: Cluster, *sections: str) -> None:
     pair.everywhere("sync")
 
 
-def wait_ready(pair: Cluster) -> None:
-    """Wait until both nodes vote and can fence each other. Call this after each boot of a node."""
-    pair.settle()
-    for node in PAIR:
-        argv = ("test", "-e", "/run/synod-fence-disk/settled")
-        pair.wait(
-            lambda node=node, argv=argv: pair.run(node, *argv).returncode == 0, f"{node} watches", poll=1
+def is_ready(pair: Cluster) -> bool:
+    """Return whether both nodes vote, watch their disk and can fence each other."""
+    try:
+        return (
+            pair.is_settled()
+            and all(pair.run(node, "test", "-e", _SETTLED).returncode == 0 for node in PAIR)
+            and pair.have_devices()
+            and all({*pair.status(node).get("voters", ())} >= {*PAIR} for node in PAIR)
         )
-    pair.wait_devices()
-    pair.wait(lambda: all({*pair.status(node).get("voters", ())} >= {*PAIR} for node in PAIR), "both vote")
+    except LabError:  # a node has been reset meanwhile
+        return False
+
+
+def wait_ready(pair: Cluster) -> None:
+    """Wait until ``is_ready``. Call this after each boot of a node."""
+    pair.wait(lambda: is_ready(pair), "both nodes vote and watch the disk", 2 * WAIT_SEC, poll=1)
 
 
 def disk(pair: Cluster, lun: int = DATA_LUN) -> str:

@@ -123,11 +123,16 @@ class Testbed:
             votes = (len(self.cluster.status(node).get("voters", ())) for node in self.machines)
             return self.cluster.is_settled() and set(votes) == {len(self.machines)}
 
+        def is_complete_with_disk() -> bool:
+            # A message on the disk may reset a node after the fault. Unlike a machine, it then stays off.
+            for node in NODES:
+                self._lab.boot(node, wait=False)
+            return shared_disk.is_ready(self.cluster)
+
         if self.setup is pairs.DISK:
-            self.cluster.power_on(NODES)  # unlike a machine, a node of the lab stays off after a reset
-        self.cluster.wait(is_complete, "all nodes are online and vote", _WAIT_SEC, poll=_POLL_SEC)
-        if self.setup is pairs.DISK:
-            shared_disk.wait_ready(self.cluster)
+            self.cluster.wait(is_complete_with_disk, "both nodes watch the disk", 3 * _WAIT_SEC, poll=1)
+        else:
+            self.cluster.wait(is_complete, "all nodes are online and vote", _WAIT_SEC, poll=_POLL_SEC)
 
     def cut_power(self, machine: str) -> None:
         """Kill the machine."""

@@ -125,7 +125,7 @@ class _Player:
             pair.settle()
             boots = [*map(pair.boot_of, pair.machines)]
             pair.wait(LATE_SEC)
-            if boots == [*map(pair.boot_of, pair.machines)]:
+            if None not in boots and boots == [*map(pair.boot_of, pair.machines)]:
                 return
         raise TimedOutError("a machine is rebooted again and again")
 
