@@ -16,7 +16,7 @@ from harness.results import OURS, Measure
 
 _AFTERMATH_SEC: Final = 0.5
 """The hold units and the entries about the new states follow the end of the start job."""
-_COUNTED_ROUNDS: Final = 3
+_COUNTED_ROUNDS: Final = 7
 """The monitor of the bus costs processor time, so calls are counted in rounds of their own."""
 _MONITOR: Final = "bench-calls.service"
 _CALLS_FILE: Final = "/run/bench-calls"

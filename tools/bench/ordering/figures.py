@@ -48,10 +48,10 @@ class Cost:
 
 CPU: Final = Cost(name="cpu", unit="ms", limit=1.25)
 """Of everything on the nodes."""
-CALLS: Final = Cost(name="calls", unit="", limit=1.1)
-"""To PID 1, through the message bus."""
-ENTRIES: Final = Cost(name="entries", unit="", limit=1.1)
-"""Of the log."""
+CALLS: Final = Cost(name="calls", unit="", limit=1.25)
+"""To PID 1, through the message bus. The agent joins reads, so the count varies by a tenth."""
+ENTRIES: Final = Cost(name="entries", unit="", limit=1.25)
+"""Of the log. One more for a single start exceeds the limit."""
 PROCESSES: Final = Cost(name="processes", unit="", limit=1.1)
 """New processes and threads."""
 _LIMITS: Final = {

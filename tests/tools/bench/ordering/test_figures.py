@@ -42,7 +42,7 @@ def test_a_ratio_is_our_median_by_that_of_plain_systemd():
     assert compared().ratio(FAN) is None
 
 
-@pytest.mark.parametrize(("cost", "limit"), [(CPU, 1.25), (CALLS, 1.1), (ENTRIES, 1.1), (PROCESSES, 1.1)])
+@pytest.mark.parametrize(("cost", "limit"), [(CPU, 1.25), (CALLS, 1.25), (ENTRIES, 1.25), (PROCESSES, 1.1)])
 def test_a_cost_above_its_limit_is_a_regression(cost, limit):
     costs = Costs()
     costs.record(CHAIN, LAST_RELEASE, {cost: 1.0})
