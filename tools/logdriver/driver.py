@@ -26,6 +26,7 @@ from logdriver.ordered import (
     TooLargeError,
 )
 from logdriver.ordered import Event as StreamEvent
+from synod.base.batching import EventBatch
 from synod.base.errors import (
     IndefiniteError,
     NotQuorateError,
@@ -185,8 +186,8 @@ class Driver:
         self._boot = boot
         self._tokens = count(1)
         self._numbers = RequestNumbers()
-        self._host = Host[Event, Effect](core, self._perform, Tick())
-        self._news: list[Event] = []
+        batch = EventBatch[Event](lambda event: not isinstance(event, Tick), lambda run: Several(events=run))
+        self._host = Host[Event, Effect](core, self._perform, Tick(), batch)
         self._history = History()
         self._last = BEGINNING
         self._has_failed = False
@@ -291,13 +292,7 @@ class Driver:
 
     def _feed(self, event: Event) -> None:
         """Queue an event, to be handled together with the others of this iteration of the event loop."""
-        if not self._news:
-            asyncio.get_running_loop().call_soon(self._digest)
-        self._news.append(event)
-
-    def _digest(self) -> None:
-        news, self._news = self._news, []
-        self._host.feed(news[0] if len(news) == 1 else Several(events=tuple(news)))
+        self._host.feed(event)
 
     # Effects of the backend
 

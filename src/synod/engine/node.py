@@ -300,6 +300,9 @@ class Node:
         match event:
             case events.Tick():
                 self._tick()
+            case events.Batch():
+                for one in event.events:
+                    self._handle(one)
             case events.Received(peer=peer, message=message):
                 self._peer_router.receive(peer, message)
             case events.PeerConnected(peer=peer, role=role, kind=kind):

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
+from synod.base.batching import EventBatch
 from synod.base.machine import Machine
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.loop.clock import now
@@ -26,8 +27,14 @@ class Host(Generic[EventT, EffectT]):
     """Drives a machine with asyncio."""
 
     def __init__(
-        self, machine: Machine[EventT, EffectT], perform: Callable[[EffectT], None], tick: EventT
+        self,
+        machine: Machine[EventT, EffectT],
+        perform: Callable[[EffectT], None],
+        tick: EventT,
+        batch: EventBatch[EventT] | None = None,
     ) -> None:
+        """Without ``batch``, each event has its own step."""
+        self._batch = batch
         self._machine = machine
         self._perform = perform
         self._tick = tick
@@ -42,12 +49,26 @@ class Host(Generic[EventT, EffectT]):
     def feed(self, event: EventT) -> None:
         """Pass an event to the machine, after any events that are already queued.
 
+        An event that joins the batch is handled by the next iteration of the loop, at the latest.
+
         If a step or an effect fails, the machine counts on effects that were not executed. It then gets no
         further event, and the error goes to the loop's exception handler as well as to the caller.
         """
+        if self._batch is None:
+            self._handle([event])
+        elif due := self._batch.add(event):
+            self._handle(due)
+        elif self._batch.is_new:
+            asyncio.get_running_loop().call_soon(self._end_batch, self._batch)
+
+    def _end_batch(self, batch: EventBatch[EventT]) -> None:
+        if due := batch.take():
+            self._handle(due)
+
+    def _handle(self, events: list[EventT]) -> None:
         if self._is_closed:
             return
-        self._events.append(event)
+        self._events += events
         if self._is_stepping:
             return
         self._is_stepping = True

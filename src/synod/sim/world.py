@@ -132,7 +132,10 @@ class World:
 
     def _trace_event(self, machine: Machine, event: events.Event) -> None:
         # Most events are ticks, messages and log writes. The trace records only their type.
-        if isinstance(event, events.Tick | events.Received | events.Persisted | events.SiteReceived):
+        if isinstance(event, events.Batch):
+            for one in event.events:
+                self._trace_event(machine, one)
+        elif isinstance(event, events.Tick | events.Received | events.Persisted | events.SiteReceived):
             self._trace.add(self.clock.now, machine.name, type(event))
         else:
             self._note("{} <- {}", machine.name, event)

@@ -419,7 +419,9 @@ def test_an_agent_that_reads_an_old_log_disarms_only_after_the_stops() -> None:
     world["a"].agent.step(DevicesLoaded(targets=()))
     world.run_until(lambda: state(world).nodes[NodeName("b")].has_watchdog, "b announces a watchdog")
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world["b"].disk.is_broken = True  # so that none of the unsynced writes survives
     world["b"].kill_agent()
+    world["b"].disk.is_broken = False
     world.run_until(lambda: world["b"].agent is not None, "its agent is back")
     agent = world["b"].agent
     assert agent is not None

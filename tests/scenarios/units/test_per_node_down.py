@@ -60,6 +60,7 @@ def test_a_unit_that_comes_back_with_another_unit_upholds_again(key: str, instan
 def test_the_start_of_an_instance_does_not_spread_the_upheld_unit() -> None:
     world = cluster(on("db", "a", "c", instances=None), on("web", "b", instances=None, upholds="db"))
     assert synodctl(world, "c", StopUnits(unit=u("db"), is_waiting=True)).status == 0
+    world.run(SEC)  # until a has carried the stop out too, it would cancel a start
     for node, name in (("a", "db"), ("b", "web")):
         assert systemctl(world, node, "start", name).status == 0
         world.run(SEC)

@@ -9,6 +9,7 @@ program runs on the host.
 """
 
 import asyncio
+import gc
 import itertools
 import uuid
 from pathlib import Path
@@ -92,7 +93,7 @@ class Agent:
             left=None,
             log_closed=None,
         )
-        self._host = Host(node, self._perform, events.Tick())
+        self._host = Host(node, self._perform, events.Tick(), events.make_batch())
         self._streams.start(me.address, PORT)
         self._streams.keep_pace(has_devices=False)
         self._feed(events.SpecsLoaded(specs=(), units=()))
@@ -184,4 +185,5 @@ async def main(disk: Path, addresses: dict[NodeName, str]) -> None:
 
 
 if __name__ == "__main__":
+    gc.freeze()  # as synodd does after its imports
     asyncio.run(main(*workload.arguments()))

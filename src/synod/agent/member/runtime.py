@@ -48,7 +48,15 @@ from synod.engine.cluster.link_status import is_alive
 from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
-from synod.engine.protocol.events import ClientGone, Event, Forged, LockClosed, RequestReceived, Tick
+from synod.engine.protocol.events import (
+    ClientGone,
+    Event,
+    Forged,
+    LockClosed,
+    RequestReceived,
+    Tick,
+    make_batch,
+)
 from synod.engine.protocol.requests import Admit, Request, Unmanage
 from synod.host.journal import Journal
 from synod.host.paths import Paths
@@ -133,7 +141,8 @@ class RunningMember:
             left=left,
             log_closed=migration.closed,
         )
-        self._host = Host[Event, Effect](node, executor.perform, Tick())
+        self._host = Host[Event, Effect](node, executor.perform, Tick(), make_batch())
+        self.observe(self._notice)
         self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -246,9 +255,11 @@ class RunningMember:
         self._host.observers.append(observer)
 
     def feed(self, event: Event) -> None:
-        """Pass an event to the engine, and execute the resulting effects."""
+        """Pass an event to the engine, and execute the resulting effects. Work for the log is batched."""
         self.node.set_boot_time(wall_clock() - now())  # the time of day may be set at any moment
         self._host.feed(event)
+
+    def _notice(self) -> None:
         self._installer.notice(self.node.view)
         self.unit_names.notice()
         self.keys.notice()

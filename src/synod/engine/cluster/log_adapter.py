@@ -10,6 +10,7 @@ encoded in batches over several steps, so that a large state does not delay hear
 """
 
 from collections.abc import Callable
+from itertools import groupby
 from typing import Final, Protocol
 
 from synod.base.ids import Index, NodeName
@@ -35,6 +36,8 @@ GROWTH_BYTES_MIN: Final = 1 << 20
 """The minimum growth of the log between snapshots: a few thousand entries, which a new agent replays."""
 ROWS_MAX: Final = 500
 """The number of rows that are encoded in one step, which then takes at most 10 ms."""
+_JOINED: Final = events.Propose | events.Receive | events.Persisted | events.Answered
+"""The frequent events. The log takes one step for a run of them, and joins its writes and messages."""
 
 
 class Consumer(Protocol):
@@ -187,13 +190,18 @@ class LogAdapter:
         """
         inbox, self._inbox = self._inbox, []
         has_update = False
-        for event in inbox:
-            if isinstance(event, events.Propose) and not self._log_core.reaches_leader:
-                continue  # the log would wait for a reply that cannot come; the proposer retries
-            for effect in self._log_core.step(event, self._view.now):
-                self._dispatch(effect, consumer)
-                has_update = has_update or not isinstance(effect, effects.Send)
+        for is_joined, run in groupby(inbox, lambda event: isinstance(event, _JOINED)):
+            for event in self._join(tuple(run)) if is_joined else run:
+                for effect in self._log_core.step(event, self._view.now):
+                    self._dispatch(effect, consumer)
+                    has_update = has_update or not isinstance(effect, effects.Send)
         return has_update
+
+    def _join(self, run: tuple[events.Event, ...]) -> tuple[events.Event, ...]:
+        if not self._log_core.reaches_leader:
+            # The log would wait for a reply that cannot come; the proposer retries.
+            run = tuple(event for event in run if not isinstance(event, events.Propose))
+        return (events.Several(events=run),) if len(run) > 1 else run
 
     def _dispatch(self, effect: effects.Effect, consumer: Consumer) -> None:
         match effect:

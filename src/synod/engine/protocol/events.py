@@ -5,11 +5,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from synod.base.batching import EventBatch
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.streams import StreamKind
 from synod.base.usec import Usec
 from synod.engine.protocol.messages import LeaseRequest, PeerMessage, Relay
-from synod.engine.protocol.requests import Request
+from synod.engine.protocol.requests import AttributeRequest, Commit, KeepToken, Request
 from synod.gossip.members import Status
 from synod.gossip.messages import Attributes
 from synod.log.protocol.events import Answered
@@ -23,6 +24,8 @@ from synod.model.unit_state import LocalUnit
 
 _FOR_THE_LOG: Final = Message | LeaseRequest
 """Messages that only the log handles. A lease request only waits for a confirmation round or a batch."""
+_WRITES: Final = Commit | AttributeRequest | KeepToken
+"""The requests that programs make in numbers, and that only propose a command."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -422,6 +425,13 @@ class TimerRead:
     """Identifies the timer's last run if that has failed at the gate, and no start has followed; else 0."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Batch:
+    """Events that arrived in one iteration of the host's loop, in order; see make_batch()."""
+
+    events: tuple["Event", ...]
+
+
 Event = (
     Tick
     | Received
@@ -466,13 +476,33 @@ Event = (
     | StopFollowed
     | UnfencingChecked
     | MembershipRefused
+    | Batch
 )
+
+
+def make_batch() -> EventBatch[Event]:
+    """Return a host's batch. Its entries share a write to the disk, a message to each peer, and a step.
+
+    It takes only events that do nothing but queue work for the log. No component may miss another event's
+    state, so each of those has its own step.
+    """
+    return EventBatch(_can_wait, lambda events: Batch(events=events))
+
+
+def _can_wait(event: Event) -> bool:
+    if isinstance(event, Received):
+        return isinstance(event.message, Message)
+    if isinstance(event, RequestReceived):
+        return isinstance(event.request, _WRITES)
+    return isinstance(event, Persisted | Answered)
 
 
 def is_for_the_log(event: Event) -> bool:
     """Whether an event affects the components only through the log's output or the passing of time."""
     if isinstance(event, Received):
         return isinstance(event.message, _FOR_THE_LOG)
+    if isinstance(event, Batch):
+        return all(map(is_for_the_log, event.events))
     return isinstance(event, Tick | Persisted)
 
 

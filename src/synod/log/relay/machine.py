@@ -14,7 +14,7 @@ from typing import Final
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec, sooner
 from synod.log.protocol.effects import Effect, QuorumLost, QuorumRegained, Role, RoleChanged, WritesStalled
-from synod.log.protocol.events import Event, PeerLost, Propose, ReadIndexRequest, Receive, SetParent
+from synod.log.protocol.events import Event, PeerLost, Propose, ReadIndexRequest, Receive, SetParent, Several
 from synod.log.protocol.interface import Backend
 from synod.log.protocol.messages import Follow, LogStatus, is_sensible
 from synod.log.protocol.timing import Timing
@@ -82,6 +82,30 @@ class RelayedLog:
 
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
         """Handle an event at time ``now``, which must never decrease, and return the effects."""
+        if not isinstance(event, Several):
+            return self._step(event, now)
+        # The backend gets each run of its own events as one, and the relay gets its events one by one.
+        effects: list[Effect] = []
+        run: list[Event] = []
+        for one in event.events:
+            if not self._may_relay(one):
+                run.append(one)
+                continue
+            if run:
+                effects += self._step(Several(events=tuple(run)), now)
+                run.clear()
+            effects += self._step(one, now)
+        return (*effects, *self._step(Several(events=tuple(run)), now)) if run else tuple(effects)
+
+    def _may_relay(self, event: Event) -> bool:
+        """Whether _relay() may act on an event."""
+        if self._child.parent is not None or isinstance(event, SetParent | PeerLost):
+            return True
+        return isinstance(event, Receive) and (
+            event.peer in self._parent.children or isinstance(event.message, Follow)
+        )
+
+    def _step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
         self._was_child = self._was_child or isinstance(event, SetParent)
         has_new_child = isinstance(event, Receive) and isinstance(event.message, Follow)
         if not self._was_child and not has_new_child and self._parent.is_unused:

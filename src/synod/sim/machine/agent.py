@@ -5,7 +5,7 @@ Updates from PID 1 arrive late but in order, and may skip short-lived states.
 """
 
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final, Protocol, assert_never
 
 from synod.base.ids import Index, NodeName, UnitName
@@ -84,6 +84,8 @@ class Machine(Protocol):
     members: dict[NodeName, RequestedRole]
     news_usec: int
     """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
+    turn_usec: int
+    """The length of an iteration of the agent's loop, whose events for the log share a step."""
 
     @property
     def specs(self) -> dict[UnitName, UnitSpec]:
@@ -142,6 +144,7 @@ class Agent:
         self._clock = clock
         self._rng = rng
         self._network = network
+        self._batch = events.make_batch()
         self._members: dict[NodeName, None] = {}
         self._streams = effects.SetStreams(mesh=())
         self._connected: dict[NodeName, StreamKind] = {}
@@ -257,16 +260,23 @@ class Agent:
         self._clock.after(delay, lambda: self._do(action))
 
     def step(self, event: events.Event) -> None:
-        """Pass an event to the node and execute the effects."""
+        """Pass an event to the node and execute the effects. Work for the log is batched."""
         if self._backlog is not None:
             self._backlog.append(lambda: self.step(event))
-            return
-        if not self.is_alive:
-            return
-        for effect in self.machine.step(self, event):
-            if self.is_alive:
-                self._perform(effect)
-        self._alarm.set()
+        elif due := self._batch.add(event):
+            self._handle(due)
+        elif self._batch.is_new:
+            self._later(self.machine.turn_usec, lambda: self._handle(self._batch.take()))
+
+    def _handle(self, due: list[events.Event]) -> None:
+        for event in due:
+            if self._backlog is not None:  # an observer of the last step has frozen the agent
+                self._backlog.append(partial(self._handle, [event]))
+            elif self.is_alive:
+                for effect in self.machine.step(self, event):
+                    if self.is_alive:
+                        self._perform(effect)
+                self._alarm.set()
 
     # Peers
 

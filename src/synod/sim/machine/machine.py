@@ -112,6 +112,7 @@ class Machine:
         self._agents = 0
         self.is_agent_wanted = True
         self.growth_bytes_min = GROWTH_BYTES_MIN
+        self.turn_usec = 0
         """By how much the log grows between two snapshots."""
         self.leases: tuple[int, ...] = (LEASE_USEC,)
         """The values of LeaseSec=, in microseconds. Successive agents cycle through them."""
