@@ -245,7 +245,7 @@ def agent(nodes: int, count: int, chain: int, share: int = 0) -> dict[str, float
 
 
 def _plan_as_leader(state: ClusterState, touched: Sequence[UnitName]) -> None:
-    """Make the call of engine/cluster/leader.py; a change of a node touches all units."""
+    """Make the call of engine/cluster/planning.py; a change of a node touches all units."""
     leader_plan(state, concerned(state, touched))
 
 

@@ -7,7 +7,7 @@ from weakref import WeakKeyDictionary
 from mutants.mutant import Patch, Scope, breaks, edit
 from synod.api import problems
 from synod.base.ids import Index, UnitName
-from synod.engine.cluster.leader import LeaderTasks
+from synod.engine.cluster.planning import Planning
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import CheckResult, StartCheck
 from synod.engine.dependencies.stop_cause import StopCauses
@@ -68,7 +68,7 @@ def fences_without_the_waits(patch: Patch) -> None:
 
 @breaks("takeover")
 def plans_nothing_when_a_node_returns(patch: Patch) -> None:
-    edit(patch, LeaderTasks.note, "self._view.state.rows if change.nodes else change.units", "change.units")
+    edit(patch, Planning.note, "if change.is_about_nodes:", "if False:")
 
 
 @breaks("takeover")

@@ -527,6 +527,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
         machine.enabled = [unit for unit in units if rng.chance(0.3)]
         machine.news_usec = rng.pick((2, 2, 2, 2, 20, 200)) * USEC_PER_MSEC
         machine.growth_bytes_min = growth
+        machine.units_max = rng.fork("budget", machine.name).pick((1, 2, machine.units_max))
         machine.turn_usec = rng.fork("turn", machine.name).pick((0, 1, 5)) * USEC_PER_MSEC
     draw_devices(rng, world)
     draw_readings(rng.fork("reading"), world)

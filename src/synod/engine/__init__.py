@@ -24,7 +24,7 @@ All modules use these terms:
 Start reading at node.py. docs/glossary.md defines the other terms, and ARCHITECTURE.md follows a start, a
 stop and the loss of a node through the modules.
 
-- node: handles an event, and then reconciles until no work is left.
+- node: handles an event, and then reconciles until no work or no budget is left.
 - components: builds the components, and lists their timers.
 - request_router, peer_router, unit_router: pass local requests, the messages of peers and the states of
   units to the components.

@@ -19,9 +19,11 @@ from synod.engine.cluster.departure import Departure
 from synod.engine.cluster.leader import LeaderTasks
 from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.cluster.peers import Peers
+from synod.engine.cluster.planning import Planning
 from synod.engine.cluster.replica import Replica
 from synod.engine.cluster.roles import RoleRequests
 from synod.engine.cluster.suspicion import Suspicions
+from synod.engine.context.budget import Budget
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import NodeView
@@ -83,6 +85,7 @@ from synod.engine.units.spec_drift import SpecDrift
 from synod.engine.units.timers import MissedRuns
 from synod.log.protocol.interface import LogCore
 from synod.model.saved_state import SavedState
+from synod.planner.units.plan import granted_nodes
 
 
 class Timed(Protocol):
@@ -107,12 +110,16 @@ class Components:
         saved_states: dict[UnitName, SavedState],
         lease: LeaseTiming,
         watchdog_deadline: Usec | None,
+        units_max: int,
     ) -> None:
+        self.budget: Final = Budget(view, units_max)
+        placed = view.add_index(granted_nodes)
+
         # The log and the peers
         self.proposals: Final = Proposals(view, f"{view.boot}/{view.agent}", log.propose)
         self.suspicions: Final = Suspicions(view)
         self.replica: Final = Replica(view, lambda: log_core.leader)
-        self.prefetch: Final = Prefetch(view)
+        self.prefetch: Final = Prefetch(view, placed)
         self.peers: Final = Peers(view, self.suspicions)
         self.authorization: Final = Authorization(view, log_core, self.peers, self.prefetch.start_command)
 
@@ -289,6 +296,7 @@ class Components:
         self.switch_off: Final = SwitchOff(view, self.failure_detector, self.tiebreak, self.fencing)
         self.delays: Final = DelayExpiry(view, self.proposals)
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
+        self.planning: Final = Planning(view, self.proposals, placed, units_max)
 
         # Requests of administrators
         self.administration: Final = Administration(
@@ -310,6 +318,8 @@ class Components:
         self.site_clients: Final = SiteClients(view, self.proposals)
 
         self._timers: Final[tuple[tuple[Timed, Callable[[], None] | None], ...]] = (
+            (self.budget, self.budget.tick),
+            (self.planning, self.planning.tick),
             (self.proposals, self.proposals.tick),
             (self.barriers, self.barriers.tick),
             (self.mirrors, self.mirrors.tick),

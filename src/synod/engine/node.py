@@ -6,7 +6,7 @@ these tasks that has pending work:
 
 1. Pass the queued events to the log, and apply the entries that the log has committed.
 2. Reconcile the queued units: compare each unit with its grants, its desired state and its providers, and
-   start or stop it accordingly.
+   start or stop it accordingly. Units beyond the step's budget wait for later ticks (context/budget.py).
 3. Reply to waiting clients and update the watchdog. On the leader, also check the other nodes for failures,
    and *plan*: propose the grants to make and to revoke.
 
@@ -17,7 +17,7 @@ Invariants:
 
 - The node decides about a unit from the applied log, the readiness that agents report, its lease and the
   unit's state in PID 1. An entry that is not applied yet grants nothing. Every step ends by reconciling the
-  units that it affected.
+  units that it affected, or by postponing them.
 - The node does not know which backend (Raft or etcd) keeps its log. It proposes commands, and applies the
   committed entries in order.
 - Each agent *registers* when it starts: it proposes an entry that lists its node as online. Until that entry
@@ -38,6 +38,7 @@ from synod.engine.cluster.replica import ApplyEntry, Replica, apply_entry, read_
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.cluster.voters import first_voters
 from synod.engine.components import Components
+from synod.engine.context.budget import UNITS_MAX
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
@@ -99,6 +100,7 @@ class Node:
         lease: LeaseTiming | None = None,
         origin: Origin | None = None,
         growth_bytes_min: int = GROWTH_BYTES_MIN,
+        units_max: int = UNITS_MAX,
         level: int = SUPPORTED_LEVEL,
         members: Mapping[NodeName, RequestedRole] | None = None,
     ) -> None:
@@ -114,6 +116,7 @@ class Node:
 
         The log is not compacted before it has grown by ``growth_bytes_min`` bytes. ``level`` is the feature
         level that the agent supports. ``members`` are the saved members, which a joining node contacts.
+        ``units_max`` is the budget of a step.
         """
         self.view = NodeView(
             me=name,
@@ -142,7 +145,10 @@ class Node:
             saved_states=dict(saved_states or {}),
             lease=lease or LeaseTiming(),
             watchdog_deadline=watchdog_deadline,
+            units_max=units_max,
         )
+        self._was_complete = False
+        """Whether this node could report on its units when the current step began."""
         self.commit_latency: Final = self._components.proposals.latency
         self.fencings: Final[Counter[tuple[NodeName, str]]] = Counter()
         """The number of Fenced entries outside a replay, by node and proof."""
@@ -281,6 +287,8 @@ class Node:
         """
         self.view.set_time(now)
         self._components.proposals.set_time(now)
+        self._components.budget.begin_step()
+        self._was_complete = self._components.reporter.is_complete
         is_early = self._components_deadline is None or now < self._components_deadline
         self._handle(event)
         is_minor = events.is_for_the_log(event) or (self.view.is_child and events.is_about_a_peer(event))
@@ -414,23 +422,27 @@ class Node:
         edges, components = self.state.edges, self._components
         # The lease may have aged since the last step, and no unit may start under its former state.
         components.watchdog.refresh()
-        touched = self.view.outbox.take_work()
-        components.lease_need.note(touched)
-        components.floating.note(touched)
+        queued = self.view.outbox.take_work()
+        # What follows a unit without acting on it is never postponed.
+        components.lease_need.note(queued)
+        components.floating.note(queued)
         # Likewise for the leases of tickets: the start check and stop_lapsed() read their state.
-        components.deadman.note(touched)
-        self.tiers.subscription.note(touched)
-        components.start_requests.note_changed(touched)
-        around = dict(touched)
+        components.deadman.note(queued)
+        self.tiers.subscription.note(queued)
+        components.start_requests.note_changed(queued)
+        touched = components.budget.admit(queued, self._is_urgent)
+        components.budget.settle(touched)
+        affected = dict(touched)
         for unit in touched:
             components.mirrors.reconcile(unit)
             components.start_requests.stale_awaits.reconcile(unit)
             components.start_requests.restarts.reconcile(unit)
-            around |= components.start_check.affected_by(unit)
+            affected |= components.start_check.affected_by(unit)
             spec = self.view.spec(unit)
             pulled_in = spec.pulled_in if spec is not None else ()
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
                 components.mirrors.reconcile(provider)
+        around = components.budget.admit(affected, self._is_urgent_dependent)
         # Detect a user's stop of a waiting unit before the controller can start that unit.
         components.pending_starts.reconcile(around)
         if self.view.is_current:
@@ -456,7 +468,24 @@ class Node:
                 components.exclusive.stop_for_lease(unit)
         components.controllers.reconcile_independent(around)
         components.controllers.stop_lapsed(around)
-        components.outages.note(around)
+        components.outages.note(affected | queued)
+
+    def _is_urgent(self, unit: UnitName) -> bool:
+        """Whether a unit must not be postponed (docs/safety.md, 3.21)."""
+        view = self.view
+        if view.must_stop_for_lease(unit) or self._components.start_requests.waiters.is_awaited(unit):
+            return True
+        if self._was_complete:
+            return False
+        # The peers take this node's first announcement as the truth about all of its units.
+        return unit in view.live_units or unit in view.open_gates or self.readiness.exported(unit)
+
+    def _is_urgent_dependent(self, unit: UnitName) -> bool:
+        """Like _is_urgent(), for a unit whose provider has changed.
+
+        Its gate may have to close before that provider stops, or to open before the provider's await ends.
+        """
+        return unit in self.view.open_gates or bool(self.view.observed(unit).job) or self._is_urgent(unit)
 
     def _reconcile_node(self) -> None:
         """Reconcile everything but units. The log is idle, and no unit is queued.
@@ -518,7 +547,7 @@ class Node:
         components.site_clients.reconcile()
         components.administration.reconcile()
         components.delays.reconcile()
-        components.leader_tasks.plan()
+        components.planning.reconcile()
 
         self._peer_router.greet()
         # After the watchdog, which begins and suspends the lease. The streams are idle without a lease.
@@ -541,32 +570,37 @@ class Node:
         was_replay, level = not self.view.is_registered, self.state.level
         state, command, change = self.apply_entry(self.state, entry)
         self.view.set_state(state, change.nodes)
+        testers = self.view.testers_of(change.attributes)
+        nodes = change.nodes if change.is_about_nodes else ()
+        self.view.set_rows_changed(state.rows if nodes else (*change.units, *change.offered, *testers))
         components.replica.state_changed()
         components.lease_need.note_locks()
         self._compaction.applied(command, change)
         components.reporter.applied(command, change)
-        self.view.outbox.enqueue(change.units)
+        self.view.outbox.enqueue((*change.units, *testers))
         for unit in change.units:
             components.start_requests.grace.note_entry(unit)
-        for name in change.nodes:
+        for name in nodes:
             self.view.outbox.enqueue(components.readiness.exports_of(name))
+        for name in change.nodes:
             row = self.state.nodes.get(name)
             if row is not None and row.state is NodeState.ONLINE:
                 components.lease.registered(name)
-        if self.view.me in change.nodes or state.level > level:  # a report may have waited for the level
+        if self.view.me in nodes or state.level > level:  # a report may have waited for the level
             self.view.outbox.enqueue(self.view.specs)
         if state.level > level:
             self._log.level_changed()
         self._carry_out(command, change, entry)
         self.log_core.avoids_leading = self.view.is_witness
         components.leader_tasks.note(change)
+        components.planning.note(change, testers)
         # Settling this agent's registration ends the replay, so the check for that comes afterwards.
         components.proposals.settle(entry.req, change)
         if self.view.is_registered and was_replay:
             components.peers.replayed()
-        elif change.nodes:
-            components.peers.reconcile(change.nodes)
-            components.outages.nodes_changed(change.nodes)
+        elif nodes:
+            components.peers.reconcile(nodes)
+            components.outages.nodes_changed(nodes)
 
     def _carry_out(self, command: Command, change: Change, entry: Committed) -> None:
         """Perform the local action of a command that does more than change the replicated state."""
@@ -600,9 +634,11 @@ class Node:
         again. A departing node does not register: it starts nothing, and continues to stop its units.
         """
         view, components = self.view, self._components
-        view.outbox.enqueue(view.state.rows)
-        view.set_state(read_snapshot(snapshot, view.state))
-        view.outbox.enqueue(view.state.rows)
+        before = view.state
+        view.set_state(read_snapshot(snapshot, before))
+        units = [*before.rows, *view.state.rows]
+        view.set_rows_changed(units)
+        view.outbox.enqueue(units)
         view.set_has_log()
         self._log.level_changed()
         if not (view.is_shutting_down or view.is_leaving):
@@ -648,6 +684,7 @@ class Node:
         self.view.set_leading(is_leading=is_leading)
         if is_leading and not was_leading:
             components.leader_tasks.became_leader()
+            components.planning.begin_again()
             components.drift.became_leader()
         components.lease.leader_changed(leader, is_leading=is_leading, confirmed_at=confirmed_at)
         if not is_leading:

@@ -948,6 +948,13 @@ class Change:
     nodes: tuple[NodeName, ...] = ()
     offered: tuple[UnitName, ...] = ()
     """Further units that only gained a possible node. Only that node and the leader must check them."""
+    attributes: tuple[str, ...] = ()
+    """If not empty, nothing has changed about ``nodes`` but the attributes with these names."""
+
+    @property
+    def is_about_nodes(self) -> bool:
+        """Whether a node has changed in more than its attributes, which may concern any unit."""
+        return bool(self.nodes) and not self.attributes
 
 
 Command = (

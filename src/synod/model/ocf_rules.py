@@ -44,6 +44,11 @@ def score_attribute(resource: str) -> str:
     return SCORE_PREFIX + resource
 
 
+def attribute_change(node: NodeName, name: str) -> Change:
+    """Return the result of an entry that sets one attribute of a node."""
+    return Change(nodes=(node,), attributes=(name,))
+
+
 class ResourceRules:
     """Reads and changes one resource in a ClusterState."""
 
@@ -79,13 +84,17 @@ class ResourceRules:
         if isinstance(command, SetOcfAttribute):
             refusal = self._denial(command, sender) or self._set_attribute(command)
             is_of_node = bool(command.target) and not refusal
-            return Change(refusal=refusal, nodes=(NodeName(command.target),) if is_of_node else ())
+            return (
+                attribute_change(NodeName(command.target), command.name)
+                if is_of_node
+                else Change(refusal=refusal)
+            )
         if isinstance(command, ReportCopy | MarkCopies):
             return self._change_copies(command)
         if refusal := self._report_problem(command, sender):
             return Change(refusal=refusal)
         self._record(command, sender)
-        return Change(nodes=self.mark_candidates())
+        return self.mark_candidates()
 
     def members(self, node: str) -> Members:
         """Return the instances that the instance on ``node`` can expect to answer."""
@@ -221,11 +230,13 @@ class ResourceRules:
             return self._row.observed.get(instance.node) != "inactive"
         return instance.report.role is Role.PROMOTED and not self._row.has_ended_on(instance.node)
 
-    def mark_candidates(self) -> tuple[NodeName, ...]:
+    def mark_candidates(self, *marked: NodeName) -> Change:
         """Set ready-NAME, which the role's unit tests. Instances that start together get it in one entry.
 
         Otherwise the first instance to finish its start would be promoted, whatever its score. A copy
         that may lack writes is not ready, so the role needs no condition that a user could forget.
+
+        ``marked`` are the nodes whose copy-NAME the same entry has set. The result includes them.
         """
         name, instances, changed = READY_PREFIX + self._name, self.resource.instances, []
         is_ready = any(one.report.is_ready and one.report.role.is_active for one in instances)
@@ -237,7 +248,8 @@ class ResourceRules:
                 value = UNCONFIRMED
             if value != (node.attribute(name) or "") and not node.set_attribute(name, value, node.boot):
                 changed.append(one.node)
-        return tuple(changed)
+        nodes = tuple(dict.fromkeys((*marked, *changed)))
+        return Change(nodes=nodes, attributes=(name, self.copies.attribute) if nodes else ())
 
     # Copies
 
@@ -251,13 +263,13 @@ class ResourceRules:
             if isinstance(resource := copies.with_report(command), str):
                 return Change(refusal=resource)
             self._table[self._name] = resource
-            return Change(nodes=self.mark_candidates())
+            return self.mark_candidates()
         if isinstance(marks := copies.marks_after(command), str):
             return Change(refusal=marks)
         for node, mark in marks.items():
             self._nodes[node].set_attribute(copies.attribute, mark.value)
         self._table[self._name] = replace(self.resource, mark_serial=self.resource.mark_serial + 1)
-        return Change(nodes=tuple(dict.fromkeys((*marks, *self.mark_candidates()))))
+        return self.mark_candidates(*marks)
 
     # Attributes
 

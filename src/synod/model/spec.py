@@ -14,7 +14,15 @@ from typing import Final
 from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.model.attributes import INFINITY, Condition, Preference, check_score
+from synod.model.attributes import (
+    BUILT_IN,
+    COPY_PREFIX,
+    INFINITY,
+    READY_PREFIX,
+    Condition,
+    Preference,
+    check_score,
+)
 from synod.model.placement import Affinity, Share, Spread, Use
 
 DEPENDENCY_TIMEOUT_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
@@ -223,6 +231,22 @@ class UnitSpec:
         """Whether Where= tests an attribute of Prefer=@, which a monitor may set at any moment."""
         measured = [one.attribute for one in self.prefer if one.is_measure]
         return any(one.attribute in measured for one in self.where)
+
+    @property
+    def attributes(self) -> tuple[str, ...]:
+        """The attributes that can be set on a node, and that affect where or when this unit may run.
+
+        A role that names ready-NAME also depends on copy-NAME (planner/units/roles.py).
+        """
+        names = [one.attribute for one in self.where]
+        names += [one.attribute for share in self.shares for one in share.where]
+        names += [one.attribute for preference in self.prefer for one in preference.provided]
+        names += [one.attribute for one in self.prefer]
+        names += [one.attribute for one in self.uses] + [one.attribute for one in self.spread]
+        names += [
+            COPY_PREFIX + one.removeprefix(READY_PREFIX) for one in names if one.startswith(READY_PREFIX)
+        ]
+        return tuple(name for name in dict.fromkeys(names) if name not in BUILT_IN)
 
     @property
     def needs_room(self) -> bool:

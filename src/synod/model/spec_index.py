@@ -113,8 +113,17 @@ class Edges:
     judged_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
     """Units that list the key in PreferWith= or PreferApart=."""
 
+    # The remaining indexes may hold all units, so they are not kept sorted. No entry depends on them.
+    tested_by: dict[str, dict[UnitName, None]] = field(default_factory=dict)
+    """For each attribute of nodes, the units that have it in ``UnitSpec.attributes``."""
+    sized: dict[UnitName, None] = field(default_factory=dict)
+    """The units that have Uses= or Spread=."""
+    failing_back: dict[UnitName, None] = field(default_factory=dict)
+    """The units that have Failback=yes."""
+
     def replace(self, old: UnitSpec | None, new: UnitSpec | None) -> None:
         """Replace the edges of a unit's old spec with the edges of its new spec."""
+        self._replace_listings(old, new)
         if old is not None:
             for index, key, value in self._entries(old):
                 index[key][value] -= 1
@@ -133,6 +142,22 @@ class Edges:
                 items = sorted(named.items())
                 named.clear()
                 named.update(items)
+
+    def _replace_listings(self, old: UnitSpec | None, new: UnitSpec | None) -> None:
+        if old is not None:
+            self.sized.pop(old.unit, None)
+            self.failing_back.pop(old.unit, None)
+            for name in old.attributes:
+                del self.tested_by[name][old.unit]
+                if not self.tested_by[name]:
+                    del self.tested_by[name]
+        if new is not None:
+            if new.needs_room:
+                self.sized[new.unit] = None
+            if new.fails_back:
+                self.failing_back[new.unit] = None
+            for name in new.attributes:
+                self.tested_by.setdefault(name, {})[new.unit] = None
 
     def _entries(
         self, spec: UnitSpec

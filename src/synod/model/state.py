@@ -102,7 +102,7 @@ from synod.model.inhibitors import InhibitorCommand
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, NoteJobs
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
-from synod.model.ocf_rules import ResourceRules
+from synod.model.ocf_rules import ResourceRules, attribute_change
 from synod.model.providers import Occasion, Providers
 from synod.model.rows import LEASED_SHUTDOWN_LEVEL, NodeRow, Row, barred
 from synod.model.sites.attributes import spread_attributes, with_nodes
@@ -481,8 +481,10 @@ class ClusterState:
             self._record_fact(command.name)
         resource = self.resource(command.name.removeprefix(COPY_PREFIX))
         is_mark = command.name.startswith(COPY_PREFIX) and resource.copies.is_tracked
-        return Change(
-            nodes=tuple(dict.fromkeys((command.node, *(resource.mark_candidates() if is_mark else ()))))
+        return (
+            resource.mark_candidates(command.node)
+            if is_mark
+            else attribute_change(command.node, command.name)
         )
 
     def _change_resource(self, command: OcfCommand) -> Change:

@@ -116,6 +116,8 @@ def _draw_machines(rng: Rng, cluster: CheckedWorld) -> None:
     growth = rng.pick((1 << 12, 1 << 20))
     for machine in cluster.machines.values():
         machine.growth_bytes_min = growth
+        machine.units_max = rng.fork("budget", machine.name).pick((1, 2, machine.units_max))
+        machine.turn_usec = rng.fork("turn", machine.name).pick((0, 1, 5)) * USEC_PER_MSEC
         for unit in cluster.specs:
             machine.behaviours[unit] = Behaviour(
                 start_usec=rng.pick((20, 20, 1500)) * USEC_PER_MSEC,

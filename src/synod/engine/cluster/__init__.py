@@ -2,7 +2,7 @@
 """The node as a member of the cluster. Start reading at log_adapter.py.
 
 - log_adapter, peers, suspicion: the engine's side of the log, the streams and gossip.
-- leader: the leader's plans, changes of the voters, and timeouts.
+- planning, leader: the leader's plans; its changes of the voters, and its timeouts.
 - departure: a shutdown, a poweroff, a stop of the agent, and ``synodctl leave``.
 - voters, roles: which nodes vote, also when voters stay absent; ``synodctl set-role``.
 - replica: entries that this node cannot read; compares the state with that of the peers.

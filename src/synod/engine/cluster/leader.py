@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The leader's tasks: it proposes plans, chooses the voters, and proposes the entries that depend on time.
-
-A *plan* is a log entry that makes and revokes grants. Every decision goes through the log, so a deposed
-leader can at worst propose a plan that is refused.
+"""The leader's tasks: it chooses the voters, and proposes the entries that depend on time.
 
 Four things have a timeout: a fail count, the pause before a retry, the wait for a node that was shut down,
 and a running unit that is no longer needed (StopWhenUnneeded=). The log has no clock, so the leader measures
@@ -16,6 +13,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.voters import VoterChoice
 from synod.engine.context.proposals import Proposals
+from synod.engine.context.row_index import RowIndex
 from synod.engine.context.view import NodeView
 from synod.log.protocol.membership import Operation
 from synod.model.commands import (
@@ -32,7 +30,6 @@ from synod.model.state import Change
 from synod.model.transaction import is_needed
 from synod.model.unit_recovery import RETRY_LEVEL, long_pause_usec, pause_usec
 from synod.model.unit_state import UP_STATES
-from synod.planner.units.plan import concerned, plan
 from synod.planner.units.retries import retry_nodes
 
 UNNEEDED_USEC: Final = Usec(5 * USEC_PER_SEC)
@@ -52,10 +49,16 @@ def _retry(row: Row, nodes: list[NodeName]) -> Retry:
     return Retry(unit=row.unit, counts=tuple((node, row.fail_counts[node].count) for node in nodes))
 
 
+def _may_have_timeout(row: Row) -> bool:
+    is_droppable = row.spec is not None and row.spec.stops_when_unneeded and row.is_wanted
+    return is_droppable or bool(row.fail_counts) or row.awaited is not None
+
+
 class Expiry:
     """The timeouts of one leader in one term."""
 
-    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, timed: RowIndex[bool]) -> None:
+        self._timed = timed
         self._view = view
         self._proposals = proposals
         self._since: dict[TimedCommand, Usec] = {}
@@ -81,7 +84,8 @@ class Expiry:
             self._long_retries = {
                 key: count for key, count in self._long_retries.items() if self._view.row(key[0]).fail_counts
             }
-            self._timeouts = dict(command for row in state.rows.values() for command in self._find(row))
+            rows = map(self._view.row, self._timed.read())
+            self._timeouts = dict(command for row in rows for command in self._find(row))
             self._since = {command: self._since.get(command, now) for command in self._timeouts}
         for command, since in self._since.items():
             if since + self._timeouts[command] <= now and command not in self._proposed:
@@ -148,11 +152,11 @@ class LeaderTasks:
         self._view = view
         self._proposals = proposals
         self._change = change
-        self._unplanned: dict[UnitName, None] = {}
-        self._is_planning = self._is_setting_mesh = False
+        self._timed = view.add_index(_may_have_timeout)
+        self._is_setting_mesh = False
         self._check_at: Usec | None = None
         """The time of the next check; None if nothing needs a check before the next entry."""
-        self._expiry = Expiry(view, proposals)
+        self._expiry = Expiry(view, proposals, self._timed)
         self._choice = VoterChoice(view)
 
     @property
@@ -161,37 +165,17 @@ class LeaderTasks:
         return self._check_at if self._view.is_leading else None
 
     def became_leader(self) -> None:
-        """Plan every unit again, and restart all expiry timers."""
-        self._expiry = Expiry(self._view, self._proposals)
+        """Restart all expiry timers."""
+        self._expiry = Expiry(self._view, self._proposals, self._timed)
         self._choice = VoterChoice(self._view)
-        self._unplanned = dict.fromkeys(self._view.state.rows)
         self._check_at = self._view.now
 
     def note(self, change: Change) -> None:
-        """Mark the units that an applied entry changed for planning."""
+        """Schedule a check after an applied entry."""
         if not self._view.is_leading:
             return
         self._check_at = sooner(self._check_at, Usec(self._view.now + CHECK_USEC))
         self._choice.note(change.nodes)
-        self._unplanned |= dict.fromkeys(self._view.state.rows if change.nodes else change.units)
-        self._unplanned |= dict.fromkeys(change.offered)
-
-    def plan(self) -> None:
-        """Propose a plan for the marked units, unless an earlier plan is still unsettled."""
-        if not self._view.is_leading or self._is_planning or not self._unplanned:
-            return
-        units, self._unplanned = self._unplanned, {}
-        draft = plan(self._view.state, concerned(self._view.state, units))
-        if draft is None:
-            return
-        self._is_planning = True
-
-        def settled(change: Change | None) -> None:
-            self._is_planning = False
-            if change is None or change.refusal:
-                self._unplanned |= units
-
-        self._proposals.put(draft, settled, timeout_usec=Usec(2 * USEC_PER_SEC))
 
     def tick(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]

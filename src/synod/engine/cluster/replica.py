@@ -7,6 +7,8 @@ again.
 
 To find a difference, each node sends the SHA-256 of its encoded state to its peers: when no entry has
 arrived for IDLE_USEC, and at every BUSY_ENTRIES entries. Both occasions have the same index on all nodes.
+A large state also needs a pause between two checksums (ROW_USEC).
+
 The checksums bypass the log, so that a leader with a wrong state is outvoted like any other node. Every row
 is encoded anew, because a cached row would hide a change that no entry has made.
 
@@ -35,6 +37,8 @@ from synod.model.state import Change, ClusterState
 
 IDLE_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long the log must be idle before a comparison; longer than the pauses within a start or a takeover."""
+ROW_USEC: Final = Usec(2 * USEC_PER_MSEC)
+"""The least time between two such comparisons, for each row. They then take under 1 % of a processor."""
 BUSY_ENTRIES: Final = 1024
 """The interval between comparisons in a log that is never idle. These encode all rows in a single step."""
 SLICE_USEC: Final = Usec(10 * USEC_PER_MSEC)
@@ -91,6 +95,8 @@ class Replica:
         """For each peer whose difference was logged, when the next one may be logged."""
         self._encode_at: Usec | None = None
         """When the computation of the next checksum begins or continues; None until the next entry."""
+        self._earliest = Usec(0)
+        """When the next checksum of an idle log may begin."""
         self._compare_at: Usec | None = None
         """When this node's new checksum is compared with those that arrived before it."""
 
@@ -116,7 +122,7 @@ class Replica:
                 f"{view.level}; {_UPGRADE}"
             )
         before, self._applied = self._applied, state.applied
-        self._encoder, self._encode_at = SnapshotEncoder(), Usec(view.now + IDLE_USEC)
+        self._encoder, self._encode_at = SnapshotEncoder(), max(Usec(view.now + IDLE_USEC), self._earliest)
         for peer in [peer for peer in self._differing if peer not in state.nodes]:
             del self._differing[peer]
         if view.is_registered and before // BUSY_ENTRIES != state.applied // BUSY_ENTRIES:
@@ -129,6 +135,7 @@ class Replica:
             self._compare()
         elif self._encoder.prepare(self._view.state, ROWS_MAX):
             self._encode_at = None
+            self._earliest = Usec(self._view.now + ROW_USEC * len(self._view.state.rows))
             self._publish()
         else:
             self._encode_at = Usec(self._view.now + SLICE_USEC)

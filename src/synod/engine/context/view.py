@@ -8,15 +8,16 @@ tests/test_ownership.py checks that only one module calls each of these methods.
 Components act through ``NodeView.outbox`` and ``NodeView.jobs``.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.context.job_tracker import JobTracker
 from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
+from synod.engine.context.row_index import RowIndex, ValueT
 from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
 from synod.model.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
@@ -64,6 +65,9 @@ class NodeView:
         self.jobs: Final = JobTracker(self.outbox, stops, lambda: self.now, self.observed)
         self.now = Usec(0)
         self.state = ClusterState()
+        self._indexes: Final[list[RowIndex[Any]]] = []
+        self._own_testers: tuple[object, dict[str, list[UnitName]]] = None, {}
+        """A value of ``specs``, with its units by the attributes that they name."""
         self._fencers: Final[dict[NodeName, None]] = {}
         """The other online nodes that have a fence device for this node."""
         self.has_log = has_log
@@ -133,6 +137,11 @@ class NodeView:
                 self._fencers[name] = None
             else:
                 self._fencers.pop(name, None)
+
+    def set_rows_changed(self, units: Collection[UnitName]) -> None:
+        """Tell the indexes which rows an entry or a snapshot has changed, or may concern."""
+        for index in self._indexes if units else ():
+            index.note(units)
 
     def set_has_log(self) -> None:
         """Record that the log has delivered an entry or a snapshot."""
@@ -474,6 +483,27 @@ class NodeView:
     def row(self, unit: UnitName) -> Row:
         """Return the unit's row, or an empty row if the log has none."""
         return self.state.rows.get(unit) or Row(unit=unit)
+
+    def add_index(self, value_of: Callable[[Row], ValueT]) -> RowIndex[ValueT]:
+        """Return a new index of the rows, which follows all later entries. Call this before the first."""
+        index = RowIndex(self.row, value_of)
+        self._indexes.append(index)
+        return index
+
+    def testers_of(self, attributes: Iterable[str]) -> dict[UnitName, None]:
+        """Return the units whose adopted or local annotation depends on any of these attributes, sorted."""
+        found: list[UnitName] = []
+        for name in attributes:
+            found += (*self.state.edges.tested_by.get(name, ()), *self._index_own_testers().get(name, ()))
+        return dict.fromkeys(sorted(found))
+
+    def _index_own_testers(self) -> dict[str, list[UnitName]]:
+        if self._own_testers[0] is not self.specs:
+            self._own_testers = self.specs, {}
+            for unit, spec in self.specs.items():
+                for name in spec.attributes:
+                    self._own_testers[1].setdefault(name, []).append(unit)
+        return self._own_testers[1]
 
     def spec(self, unit: UnitName) -> UnitSpec | None:
         """Return the effective annotation: the adopted annotation if there is any, else this node's."""

@@ -18,7 +18,7 @@ from synod.model.rows import Row
 from synod.model.unit_recovery import pause_usec
 
 SCAN_USEC: Final = Usec(250 * USEC_PER_MSEC)
-"""The delay from a change to the next look at all units, which is too slow to follow each entry."""
+"""The delay from a change to the next look at the waiting units, so that many entries share one."""
 
 
 class ProviderStarts:
@@ -31,6 +31,9 @@ class ProviderStarts:
         self._view = view
         self._proposals = proposals
         self._pending = pending
+        self._waiting = view.add_index(
+            lambda row: bool(row.spec and row.spec.pulled_in) and view.state.providers.is_waiting(row)
+        )
         self._scanned: tuple[int, bool, list[UnitName]] = 0, False, []
         """What the last scan depended on: the log index, the leadership and the pending instances."""
         self._scan_at: Usec | None = None
@@ -82,7 +85,8 @@ class ProviderStarts:
     def _watched(self) -> Iterator[Row]:
         view = self._view
         if view.is_current and view.state.level >= StartProviders.LEVEL:
-            yield from view.state.rows.values() if view.is_leading else map(view.row, self._scanned[2])
+            logged = self._waiting.read() if view.is_leading else {}
+            yield from map(view.row, dict.fromkeys((*logged, *self._scanned[2])))
 
     def _is_waiting(self, row: Row) -> bool:
         if row.desired is None:

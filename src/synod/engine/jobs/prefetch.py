@@ -6,7 +6,8 @@ to load a unit, so the two are done in parallel. A queued job is not a start req
 and may not even be a start job. Prefetching therefore starts no unit and proposes no entry.
 """
 
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
+from synod.engine.context.row_index import RowIndex
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Prepare
 from synod.engine.protocol.messages import PrefetchHint
@@ -17,8 +18,10 @@ from synod.planner.units.plan import start_with_grants
 class Prefetch:
     """Sends and receives hints about units that are likely to start."""
 
-    def __init__(self, view: NodeView) -> None:
+    def __init__(self, view: NodeView, placed: RowIndex[tuple[NodeName, ...]]) -> None:
+        """``placed`` has the nodes of each unit's grants."""
         self._view = view
+        self._placed = placed
         self._planned: SetDesired | None = None
         self._planned_at = 0
         """The applied log index on which that plan is based."""
@@ -36,7 +39,7 @@ class Prefetch:
         state = self._view.state
         if self._planned is None or (self._planned.unit, self._planned_at) != (unit, state.applied):
             self._planned, self._planned_at = (
-                start_with_grants(state, unit, self._view.me),
+                start_with_grants(state, unit, self._view.me, self._placed.read),
                 state.applied,
             )
         return self._planned

@@ -35,6 +35,10 @@ class Waiters:
         self._failed_at: dict[UnitName, Usec] = {}
         """When the last await of each provider failed, unless a new await has arrived since."""
 
+    def is_awaited(self, provider: UnitName) -> bool:
+        """Whether an await of a provider waits for its reply."""
+        return provider in self._awaited
+
     def enter(self, request: PendingRequest) -> None:
         """Add a request."""
         self.waiting[request.client] = request

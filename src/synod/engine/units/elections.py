@@ -32,6 +32,10 @@ class Elections:
         self._stopped: dict[UnitName, UnitName] = {}
         """The instances that were stopped, each with its role."""
         self._scanned_at = -1
+        self._roles = view.add_index(
+            lambda row: bool(row.spec and row.spec.where and row.spec.colocate_with)
+        )
+        """The units for which instances_of() may find anything."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -63,7 +67,7 @@ class Elections:
                 del self._stopped[unit]
                 self._per_node.resume(unit)
         before, self._stop_at = self._stop_at, {}
-        for row in state.rows.values() if is_drained else ():
+        for row in map(view.row, self._roles.read() if is_drained else ()):
             for unit in instances_of(state, row):
                 if node is not None and not view.row(unit).is_left_alone and wins_in_vain(state, row, node):
                     key = unit, row.unit

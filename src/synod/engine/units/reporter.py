@@ -221,8 +221,9 @@ class Reporter:
             view.outbox.enqueue(change.offered)
         if self._level != view.state.level:
             view.outbox.enqueue(filter(is_mount, view.specs))  # their disks may be reported now
-        is_borrowed = view.errors and (change.nodes or any(unit in view.errors for unit in change.units))
-        if is_own or is_borrowed or view.me in change.nodes or self._level != view.state.level:
+        nodes = change.nodes if change.is_about_nodes else ()
+        is_borrowed = view.errors and (nodes or any(unit in view.errors for unit in change.units))
+        if is_own or is_borrowed or view.me in nodes or self._level != view.state.level:
             self.compare_again()
 
     def _report_specs(self) -> None:

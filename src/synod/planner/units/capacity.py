@@ -22,17 +22,18 @@ PLENTY: Final = AMOUNT_MAX**2
 
 
 def sized(state: ClusterState) -> list[Row]:
-    """List the units that have Uses= or Spread=."""
-    return [row for row in state.rows.values() if row.spec is not None and row.spec.needs_room]
+    """List the units that have Uses= or Spread=, by name."""
+    return [state.rows[unit] for unit in sorted(state.edges.sized)]
+
+
+def is_waiting(row: Row) -> bool:
+    """Whether a unit should run but has too few instances, and so may be waiting for capacity."""
+    return row.is_due and row.spec is not None and len(row.counted) < (row.spec.instances or 0)
 
 
 def waiting(rows: list[Row]) -> list[Row]:
-    """List the units that should run but have too few instances, and so may be waiting for capacity."""
-    return [
-        row
-        for row in rows
-        if row.is_due and row.spec is not None and len(row.counted) < (row.spec.instances or 0)
-    ]
+    """List the units for which is_waiting() is true."""
+    return list(filter(is_waiting, rows))
 
 
 def describe(nodes: list[NodeRow], rows: list[Row], strategy: Strategy) -> list[Node]:

@@ -27,7 +27,7 @@ request is applied to exactly the state for which they were planned. Otherwise t
 other entry.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count, filterfalse, islice
 
@@ -93,11 +93,18 @@ class InPlace:
 
 
 Decision = Placement | Withdrawal | InPlace
+ReadPlaced = Callable[[], Mapping[UnitName, tuple[NodeName, ...]]]
+"""Returns granted_nodes() for each unit that has a grant. A caller's index saves a visit to every row."""
 
 
-def plan(state: ClusterState, units: Iterable[UnitName]) -> Plan | None:
+def granted_nodes(row: Row) -> tuple[NodeName, ...]:
+    """List the nodes of a unit's grants."""
+    return tuple(grant.node for grant in row.grants.values())
+
+
+def plan(state: ClusterState, units: Iterable[UnitName], placed: ReadPlaced | None = None) -> Plan | None:
     """Return the plan for these units, or None if nothing has to change."""
-    return as_command(state, decide(state, units))
+    return as_command(state, decide(state, units, placed=placed))
 
 
 def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | None:
@@ -147,15 +154,21 @@ def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
     specs = [rows[unit].spec for unit in (*found, *near) if unit in rows]
     if any(spec is not None and spec.needs_room for spec in specs):
         found |= dict.fromkeys(row.unit for row in waiting(sized(state)))
-    return list(found | dict.fromkeys(row.unit for row in rows.values() if row.may_fail_back))
+    return list(found | dict.fromkeys(unit for unit in edges.failing_back if rows[unit].may_fail_back))
 
 
-def decide(state: ClusterState, units: Iterable[UnitName], *, in_words: bool = False) -> list[Decision]:
+def decide(
+    state: ClusterState,
+    units: Iterable[UnitName],
+    *,
+    in_words: bool = False,
+    placed: ReadPlaced | None = None,
+) -> list[Decision]:
     """Return the decisions behind a plan, in the order in which they were made.
 
     With ``in_words`` each placement includes the scores and reasons of all nodes, which takes longer.
     """
-    draft = _Draft(state, in_words=in_words)
+    draft = _Draft(state, placed, in_words=in_words)
     rows = [state.rows[unit] for unit in units if unit in state.rows]
     for row in in_turn(rows):
         draft.consider(row.unit)
@@ -177,7 +190,10 @@ def _is_started_by_hand(row: Row) -> bool:
 class _Draft:
     """A plan in progress: the decisions so far, and the placement that results from them."""
 
-    def __init__(self, state: ClusterState, *, in_words: bool) -> None:
+    def __init__(self, state: ClusterState, placed: ReadPlaced | None, *, in_words: bool) -> None:
+        self._read_placed = placed or (
+            lambda: {row.unit: granted_nodes(row) for row in state.rows.values() if row.grants}
+        )
         self._state = state
         self._in_words = in_words
         self.decisions: list[Decision] = []
@@ -192,11 +208,9 @@ class _Draft:
 
     @property
     def _placer(self) -> Placer:
-        """The placer, created on first use: its setup reads every unit, and most plans place nothing."""
+        """The placer, created on first use: its setup copies the placement, and most plans place nothing."""
         if self._set_up is None:
-            rows = [row for row in self._state.rows.values() if row.grants]
-            placed = {row.unit: tuple(grant.node for grant in row.grants.values()) for row in rows}
-            self._set_up = Placer(self._state, placed)
+            self._set_up = Placer(self._state, dict(self._read_placed()))
         return self._set_up
 
     @property
@@ -508,7 +522,9 @@ class _Draft:
         return tuple(name for name in names if row and name in rows and is_heard(row, rows[name]))
 
 
-def start_with_grants(state: ClusterState, unit: UnitName, node: NodeName) -> SetDesired:
+def start_with_grants(
+    state: ClusterState, unit: UnitName, node: NodeName, placed: ReadPlaced | None = None
+) -> SetDesired:
     """Return a node's request to start a unit, with grants planned in advance; the state is not changed.
 
     The request has no grants if other units would have to make room first, because it cannot revoke any.
@@ -522,7 +538,7 @@ def start_with_grants(state: ClusterState, unit: UnitName, node: NodeName) -> Se
         return request
     preferences.settle()
     after = replace(state, rows=state.rows | rows.made)
-    draft = plan(after, concerned(after, preferences.touched))
+    draft = plan(after, concerned(after, preferences.touched), placed)
     if draft is None or draft.revokes:
         return request
     return replace(request, grants=draft.grants, applied=state.applied)

@@ -10,6 +10,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN
+from synod.engine.context.budget import UNITS_MAX
 from synod.engine.fencing.lease import HANG_USEC_MAX, LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
@@ -112,7 +113,7 @@ class Machine:
         self._agents = 0
         self.is_agent_wanted = True
         self.growth_bytes_min = GROWTH_BYTES_MIN
-        self.turn_usec = 0
+        self.units_max, self.turn_usec = UNITS_MAX, 0
         """By how much the log grows between two snapshots."""
         self.leases: tuple[int, ...] = (LEASE_USEC,)
         """The values of LeaseSec=, in microseconds. Successive agents cycle through them."""
@@ -298,7 +299,7 @@ class Machine:
         clone.enabled, clone.founders, clone.leases = self.enabled, self.founders, self.leases
         clone.is_member, clone.growth_bytes_min = self.is_member, self.growth_bytes_min
         clone.devices, clone.switch_off, clone.members = self.devices, self.switch_off, self.members
-        clone.has_power = self.has_power
+        clone.has_power, clone.units_max, clone.turn_usec = self.has_power, self.units_max, self.turn_usec
         self._network, self._watch, self.devices, self.is_member = Network(clock, rng), watch, {}, False
         if self.agent is not None:
             self.agent.rewire(self._network)
@@ -341,6 +342,7 @@ class Machine:
             watchdog_deadline=self.watchdog.deadline,
             lease=LeaseTiming(asked=Usec(self.leases[(self.boots + self._agents) % len(self.leases)])),
             growth_bytes_min=self.growth_bytes_min,
+            units_max=self.units_max,
             members=self.members,
         )
         node.resume_locks(self.locks.records)

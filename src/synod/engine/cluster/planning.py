@@ -1,0 +1,118 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The leader's plans: the log entries that make and revoke grants.
+
+Every decision goes through the log, so a deposed leader can at worst propose a plan that is refused.
+
+A *pass* plans the units that entries have changed, in the planner's order. A long pass is cut into *pieces*,
+each with its own step and its own entry, so that no node is blocked for long by making or applying a plan.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.budget import PAUSE_USEC
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.row_index import RowIndex
+from synod.engine.context.view import NodeView
+from synod.model.state import Change
+from synod.planner.units.capacity import is_waiting
+from synod.planner.units.placer import in_turn
+from synod.planner.units.plan import concerned, plan
+
+SLICES_PER_PIECE: Final = 4
+"""The size of a piece, in slices of context/budget.py. A placement costs a quarter of a start."""
+TIMEOUT_USEC: Final = Usec(2 * USEC_PER_SEC)
+"""The time after which a plan that is not committed is made again."""
+
+
+class Planning:
+    """Proposes a plan whenever an entry has changed what plans depend on."""
+
+    def __init__(
+        self,
+        view: NodeView,
+        proposals: Proposals,
+        placed: RowIndex[tuple[NodeName, ...]],
+        units_max: int,
+    ) -> None:
+        """``placed`` has the nodes of each unit's grants, and ``units_max`` is the size of a slice."""
+        self._view = view
+        self._proposals = proposals
+        self._placed = placed
+        self._piece_units = SLICES_PER_PIECE * units_max
+        self._waiting = view.add_index(is_waiting)
+        self._unplanned: dict[UnitName, None] = {}
+        """The units for the next pass."""
+        self._rest: list[UnitName] = []
+        """The units that the current pass has yet to plan, in order."""
+        self._is_proposing = False
+        self._resume_at: Usec | None = None
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the pass continues after a piece that needed no entry."""
+        return self._resume_at
+
+    def tick(self) -> None:
+        """Let reconcile() plan the next piece."""
+        self._resume_at = None
+
+    def begin_again(self) -> None:
+        """Plan every unit, because this node has become the leader or a node has changed."""
+        self._unplanned, self._rest = dict.fromkeys(self._view.state.rows), []
+
+    def note(self, change: Change, testers: Mapping[UnitName, None]) -> None:
+        """Follow an applied entry. ``testers`` are the units that name an attribute which it has changed."""
+        if not self._view.is_leading:
+            return
+        if change.is_about_nodes:
+            self.begin_again()
+        self._mark((*change.units, *change.offered))
+        if testers:  # they may have kept distant units from being placed, through colocation or capacity
+            self._mark((*testers, *self._waiting.read()))
+
+    def _mark(self, units: Iterable[UnitName]) -> None:
+        self._unplanned |= dict.fromkeys(units)
+
+    def reconcile(self) -> None:
+        """Plan the next piece, unless an earlier plan is still unsettled."""
+        state = self._view.state
+        if not self._view.is_leading or self._is_proposing or self._resume_at is not None:
+            return
+        if self._unplanned and not self._rest:
+            rows = (state.rows[unit] for unit in concerned(state, self._unplanned) if unit in state.rows)
+            self._unplanned, self._rest = {}, [row.unit for row in in_turn(rows)]
+        if not self._rest:
+            return
+        piece = self._take_piece()
+        draft = plan(state, piece, self._placed.read)
+        if draft is None:
+            if self._rest or self._unplanned:
+                self._resume_at = Usec(self._view.now + PAUSE_USEC)
+            return
+        self._is_proposing = True
+
+        def settled(change: Change | None) -> None:
+            self._is_proposing = False
+            if change is None or change.refusal:
+                self._mark((*piece, *self._rest))
+                self._rest = []
+
+        self._proposals.put(draft, settled, timeout_usec=TIMEOUT_USEC)
+
+    def _take_piece(self) -> list[UnitName]:
+        """Remove and return the first units of the pass.
+
+        Units that compete for capacity stay together. Within a plan, one makes room for another at no cost,
+        while a later plan would have to stop it.
+        """
+        end, rest = self._piece_units, self._rest
+        if self._view.state.edges.sized and any(map(self._needs_room, rest[:end])):
+            end = max(end, *(place + 1 for place, unit in enumerate(rest) if self._needs_room(unit)))
+        self._rest = rest[end:]
+        return rest[:end]
+
+    def _needs_room(self, unit: UnitName) -> bool:
+        return unit in self._view.state.edges.sized and is_waiting(self._view.row(unit))

@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Limits the units that one step reconciles, so that the host sends heartbeats and renews the lease in time.
+
+A step reconciles the first UNITS_MAX units that it queues. The others are *postponed*. Ticks resume them in
+their order, in *slices* of the same size. Other events do not, because the host may handle many of those
+before it reads its streams again. An event about a few units never waits for the rest of a takeover.
+
+A postponed unit is like one whose log entry has not arrived yet: its gate and its jobs stay as they are, and
+its grant is not released. The caller names the units for which that is not safe (docs/safety.md, 3.21).
+"""
+
+from collections.abc import Callable, Iterable
+from itertools import islice
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.engine.context.view import NodeView
+
+UNITS_MAX: Final = 50
+"""The size of a slice. So many starts, with their grant files and their calls to PID 1, take about 20 ms."""
+PAUSE_USEC: Final = Usec(1 * USEC_PER_MSEC)
+"""The time between two slices. Any timer lets the host's loop run first, so this is its shortest."""
+
+
+class Budget:
+    """The units that the current step may reconcile, and those that wait for a later step."""
+
+    def __init__(self, view: NodeView, units_max: int) -> None:
+        """``units_max`` is at least 1."""
+        self._view = view
+        self._units_max = units_max
+        self._left = units_max
+        self._admitted: dict[UnitName, None] = {}
+        """The units of this step. Later rounds may reconcile them again, so that none is left half done."""
+        self._postponed: dict[UnitName, None] = {}
+        self._resume_at = Usec(0)
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the next slice is due; None if no unit is postponed."""
+        return self._resume_at if self._postponed else None
+
+    def begin_step(self) -> None:
+        """Renew the budget."""
+        self._left, self._admitted = self._units_max, {}
+
+    def tick(self) -> None:
+        """Queue the next slice. It leaves the step's budget to the units that follow from it."""
+        self._resume_at = Usec(self._view.now + PAUSE_USEC)
+        self._admitted = dict.fromkeys(islice(self._postponed, self._units_max))
+        self._view.outbox.enqueue(self._admitted)
+
+    def admit(
+        self, units: Iterable[UnitName], is_urgent: Callable[[UnitName], bool]
+    ) -> dict[UnitName, None]:
+        """Return the units to reconcile now, in order, and postpone the others. Urgent units are free."""
+        if not self._postponed:
+            self._resume_at = Usec(self._view.now + PAUSE_USEC)
+        found: dict[UnitName, None] = {}
+        for unit in units:
+            if unit not in self._admitted and not is_urgent(unit):
+                if not self._left:
+                    self._postponed[unit] = None
+                    continue
+                self._left -= 1
+            found[unit] = self._admitted[unit] = None
+        return found
+
+    def settle(self, units: Iterable[UnitName]) -> None:
+        """Record that these units are reconciled in full, and not only as the dependents of others."""
+        for unit in units:
+            self._postponed.pop(unit, None)
