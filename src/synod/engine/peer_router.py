@@ -78,6 +78,7 @@ class PeerRouter:
         self.tiers.children.route_changed(peer)
         if self._components.failure_detector.restores_majority(peer):
             self._log.post(events.MajorityReconnected())
+        self._log.post(events.PeerConnected(peer=peer))
         self._components.failure_detector.connected(peer)
         self._components.replica.connected(peer)
 

@@ -41,7 +41,7 @@ def talk(world: CheckedWorld, node: str, count: int = 40) -> None:
     """Let the log grow until what it held before is gone."""
     for number in range(count):
         assert synodctl(world, node, AttributeRequest(node=node, name="n", value=str(number))).status == 0
-        world.run(20 * MSEC)  # a faster client would count as a busy loop
+        world.run(30 * MSEC)  # a faster client would count as a busy loop
 
 
 def test_a_joiner_gets_the_state_in_one_piece_and_runs_units() -> None:

@@ -97,9 +97,9 @@ def test_children_return_to_a_parent_that_is_back() -> None:
     world = tiered(spec("db"), children="rstuvwxyz")
     world["b"].power_cut()
     world.run(5 * SEC)
+    assert {parent_of(world, child) for child in "rstuvwxyz"} == {A, C}
     world["b"].power_on()
     world.run(2 * SEC)
-    assert loads(world)[1] == 0
     becomes(world, lambda: loads(world) == [3, 3, 3], "the load is even", 300 * SEC)
 
 

@@ -26,6 +26,13 @@ class Receive:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PeerConnected:
+    """A new stream to ``peer`` is up. Only a hint."""
+
+    peer: NodeName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PeerLost:
     """The stream to ``peer`` was reset. Messages in flight in either direction may be lost."""
 
@@ -222,6 +229,7 @@ Event = (
     | TransferLeadership
     | ReadIndexRequest
     | MajorityReconnected
+    | PeerConnected
     | SetParent
     | Learn
     | SetTier

@@ -46,6 +46,7 @@ from synod.log.protocol.events import (
     Event,
     Learn,
     MajorityReconnected,
+    PeerConnected,
     PeerDoubted,
     PeerLost,
     PeerOff,
@@ -340,6 +341,14 @@ class Raft:
                     self._state.absent = None
                 if peer != self._state.name and is_sensible(message):
                     self._receive(peer, message)
+            case _:
+                self._take_stream(event)
+
+    def _take_stream(self, event: Event) -> None:
+        """Handle a change of a stream."""
+        match event:
+            case PeerConnected(peer=peer) if self._leading is not None:
+                self._leading.replication.new_stream(peer)
             case PeerLost(peer=peer) if self._leading is not None:
                 self._leading.replication.lost_stream(peer)
             case PeerLost(peer=peer) if peer == self._state.leader:

@@ -219,6 +219,11 @@ class Replication:
             snapshot.answered(message.offset)
             self._send_pieces(peer, snapshot.next())
 
+    def new_stream(self, peer: NodeName) -> None:
+        """Send a heartbeat to the peer alone. It cannot renew its lease until it knows the leader."""
+        if peer in self._peers:
+            self._send(peer)
+
     def lost_stream(self, peer: NodeName) -> None:
         """Return the peer to probing, because the messages in flight may be lost."""
         progress, log = self._peers.get(peer), self._state.log
