@@ -42,7 +42,7 @@ from synod.sim.machine.unit_files import (
 from synod.sim.machine.watchdog import Watchdog
 
 RETRY_USEC: Final = 100 * USEC_PER_MSEC
-"""Between two attempts of a waiter to reach the agent, and RestartSec= of the agent."""
+"""Between two attempts of a waiter to reach the agent, and the least time for a restart of the agent."""
 AGENT_STOP_USEC: Final = 20 * USEC_PER_SEC
 """TimeoutStopSec= of the agent."""
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
