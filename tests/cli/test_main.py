@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import os
 import pty
+import re
 import signal
 import socket
 import subprocess
@@ -13,7 +14,17 @@ import click
 import pytest
 
 from synod import __version__
-from synod.api.replies import Explanation, Founded, Joined, NodeInfo, Quorum, Status, UnitDetails, UnitInfo
+from synod.api.replies import (
+    Explanation,
+    Founded,
+    Joined,
+    MemberStatus,
+    NodeInfo,
+    Quorum,
+    Status,
+    UnitDetails,
+    UnitInfo,
+)
 from synod.base.exits import ExitStatus
 from synod.cli import main
 from synod.cli.main import GROUPS, LATER, run
@@ -457,6 +468,21 @@ def test_what_list_units_imports() -> None:
         "tabulate",
     )
     assert [name for name in loaded if name in heavy] == []
+
+
+def test_what_status_imports(agent: ScriptedAgent) -> None:
+    """It competes with crm_mon, and nearly all of its time goes to imports."""
+    rows = {"member": True, "quorate": True, "units": [{"unit": "db.service"}]}
+    agent.answers(final(data=complete(MemberStatus, rows)))
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    argv = (sys.executable, "-Bvm", "synod", "status")
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=True, env=environment)
+    loaded = set(re.findall(r"^import '([\w.]+)'", done.stderr, re.MULTILINE))
+    assert ("db.service" in done.stdout, "click" in loaded) == (True, True)
+    assert (
+        loaded & {"asyncio", "ipaddress", "logging", "pathlib", "pystemd", "shutil", "subprocess"} == set()
+    )
+    assert sum(name.startswith("synod.") for name in loaded) <= 45
 
 
 def test_run_returns_plain_statuses() -> None:

@@ -10,7 +10,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from pathlib import Path
+from os import PathLike, fspath
 from typing import Final, Generic
 
 from synod.api import wire
@@ -49,14 +49,14 @@ class Question(Generic[ParamsT, ReplyT]):
     is_query: bool = False
 
 
-def connect(path: Path, timeout_usec: Usec) -> socket.socket:
+def connect(path: PathLike[str] | str, timeout_usec: Usec) -> socket.socket:
     """Return a connection for one request. Raises NoAgentError or NotPermittedError, which are definite."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
     # A socket with a Python timeout does not block in connect(2), and then a full backlog is an error.
     seconds, rest = divmod(timeout_usec, USEC_PER_SEC)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("@ll", seconds, rest))
     try:
-        connection.connect(str(path))
+        connection.connect(fspath(path))
     except PermissionError:
         connection.close()
         raise NotPermittedError(NEEDS_ROOT) from None

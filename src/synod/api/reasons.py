@@ -43,4 +43,6 @@ def without_subject(unit: str, reason: str) -> str:
     """Shorten a reason that is printed beside the name of its unit. Commands to copy keep the name."""
     text = condensed(abridged(reason)).removeprefix(f"{unit} ").removeprefix("is ")
     text = text.replace(f"; start it with: systemctl start {unit}", "")
+    if unit not in text:
+        return text  # a pattern for each row would take longer to compile than the table takes to print
     return re.sub(rf"(?:(?<=: )|(?<=may run ))'?{re.escape(unit)}'? ", "it ", text)

@@ -11,7 +11,7 @@ from synod.api.methods import Method, ReplyT
 from synod.api.validation import ParamsT
 from synod.base.errors import NotPermittedError
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.host.paths import Paths
+from synod.early.paths import AGENT_SOCKET, root_directory
 
 QUERY_USEC: Final = Usec(10 * USEC_PER_SEC)
 """Queries are answered from memory. An agent that takes longer is hung, and WatchdogSec= will end it."""
@@ -24,7 +24,8 @@ UNITS_USEC: Final = Usec(7 * 86400 * USEC_PER_SEC)
 def open_connection(question: Question[ParamsT, ReplyT], *, may_ask_password: bool = False) -> socket.socket:
     """Connect to the agent: directly, or through org.synod1 if this user may not. Errors are definite."""
     try:
-        return client.connect(Paths.from_environment().agent_socket, question.timeout_usec)
+        # Not through host/paths.py, because pathlib would add a twentieth to the time of a query.
+        return client.connect(f"{root_directory()}/{AGENT_SOCKET}", question.timeout_usec)
     except NotPermittedError:
         if not question.method.access.is_relayed:
             raise

@@ -5,7 +5,6 @@ Only the syntax is checked. The agent is queried for existing names only for she
 systemctl(1), for unit names without a suffix.
 """
 
-import ipaddress
 import re
 from collections.abc import Callable
 from typing import Final
@@ -21,7 +20,6 @@ from synod.base.ids import is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.cli.common.client import query
 from synod.early.unit_names import UNIT_TYPES
-from synod.host.paths import Paths
 
 PORT_MAX: Final = 65535
 COMPLETION_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -44,6 +42,7 @@ class Unit(click.ParamType):
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """Return the full name; for an alias, the unit's own name."""
         from synod.config.dropins import has_own_file, scan  # verbs without a unit start faster without it
+        from synod.host.paths import Paths
 
         unit = value if value.rpartition(".")[2] in UNIT_TYPES else f"{value}.service"
         if not is_unit_name(unit):
@@ -174,6 +173,8 @@ def parse_address(text: str) -> tuple[str, int | None]:
 
 
 def _is_ip(text: str) -> bool:
+    import ipaddress  # verbs without an address start faster without it
+
     try:
         ipaddress.ip_address(text)
     except ValueError:

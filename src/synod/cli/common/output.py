@@ -157,6 +157,8 @@ def cell(value: object) -> str:
 
 def clean(text: str) -> str:
     """Return the text on one line, with unprintable characters escaped so that a terminal ignores them."""
+    if text.isprintable():
+        return text
     return "".join(
         character if character.isprintable() else " " if character in "\n\t" else f"\\x{ord(character):02x}"
         for character in text

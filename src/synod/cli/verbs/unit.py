@@ -21,7 +21,6 @@ from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.common.output import error as print_error
-from synod.host.paths import Paths
 
 unit_argument = click.argument("unit", type=Unit())
 units_argument = click.argument("units", metavar="UNIT...", type=Unit(), nargs=-1, required=True)
@@ -240,6 +239,7 @@ def local_fallback(output: Output, print_rows: Callable[[Output, Rows], None]) -
 
 
 def _local_rows() -> Rows:
+    from synod.host.paths import Paths
     from synod.host.systemd.local_units import active_states  # pystemd would slow down every start
 
     node = os.uname().nodename.partition(".")[0]

@@ -3,7 +3,6 @@
 
 import contextlib
 import io
-import shutil
 import sys
 import time
 from collections.abc import Callable
@@ -64,6 +63,8 @@ def _capture(output: Output, show: Callable[[], object]) -> str:
 
 def _fitted(text: str) -> str:
     """Drop the lines that would scroll the problems off the top of the terminal."""
+    import shutil  # it loads three libraries for compression, which a plain status would wait for
+
     columns, rows = shutil.get_terminal_size()
     rows -= 3  # for the time, the ellipsis and the cursor
     lines = text.splitlines(keepends=True)
