@@ -10,12 +10,13 @@ from importlib import import_module
 from typing import Final
 
 from synod.early.standard_streams import ensure_standard_streams
+from synod.host.libraries import load_by_module
 from synod.host.priority import lock_memory, share_nice_value
 
 IMPORTS_NICE: Final = -8
 """The nice value during imports, which gives six times the CPU share of a normal service.
 
-Imports compute for half a second. With a higher priority they would stall other services.
+Imports compute for a quarter of a second. With a higher priority they would stall other services.
 """
 
 REQUIRED: Final = ("os.memfd_create", "os.pidfd_open", "signal.pidfd_send_signal", "fcntl.F_SEAL_SHRINK")
@@ -30,7 +31,8 @@ def start() -> None:
     if missing:
         sys.exit(f"synodd: {sys.executable} lacks {', '.join(missing)}; use the distribution's Python")
     share_nice_value(IMPORTS_NICE)
-    gc.disable()  # imported objects never become garbage
+    gc.disable()  # main.py collects the garbage of the imports later
+    load_by_module()
     from synod.agent.main import main
 
     gc.freeze()

@@ -3,6 +3,7 @@
 
 import asyncio
 import errno
+import gc
 import logging
 import os
 import signal
@@ -14,6 +15,7 @@ from typing import Any, NoReturn
 from synod import __version__
 from synod.agent.daemon import Daemon
 from synod.agent.local.startup import Startup
+from synod.agent.member.log_backend import load_backends
 from synod.base.errors import ConfigError, ReplicaError, SynodError
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
@@ -25,6 +27,8 @@ from synod.loop.tasks import reported
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _SWITCH_SEC = 0.0005
 """How long the loop may wait for a busy thread after each system call. Python's default is 5 ms."""
+_COLLECT_SEC = 2.0
+"""When to collect the garbage of the imports. That takes 30 ms, which must not delay the first renewal."""
 
 
 def main() -> None:
@@ -44,12 +48,14 @@ def main() -> None:
         journal.send(str(error), priority=Priority.ERR)
         sys.exit(ExitStatus.NOT_CONFIGURED)
     journal.level = Priority[startup.settings.log_level.upper()]
+    load_backends(startup.settings)
     asyncio.run(_run(paths, startup, journal))
 
 
 async def _run(paths: Paths, startup: Startup, journal: Journal) -> None:
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(partial(handle_error, startup, journal))
+    loop.call_later(_COLLECT_SEC, _collect_imports)
     with reported():
         daemon = Daemon(paths, startup, journal, Notifier())
         serving = asyncio.ensure_future(daemon.run())
@@ -60,6 +66,13 @@ async def _run(paths: Paths, startup: Startup, journal: Journal) -> None:
             await serving
         except asyncio.CancelledError:
             await daemon.stop()
+
+
+def _collect_imports() -> None:
+    """Free 2 MB: each dataclass with slots has replaced the class that was declared."""
+    gc.unfreeze()
+    gc.collect()
+    gc.freeze()
 
 
 def handle_error(

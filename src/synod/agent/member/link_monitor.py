@@ -5,8 +5,7 @@ Any change of links or addresses only triggers a new query, so the next notifica
 notification. The query runs in a thread: pyroute2 blocks until the kernel answers, and newer versions run
 their own event loop. If no interface ever had an address, as behind NAT, its link is assumed to be up.
 
-The thread also imports pyroute2, after a delay. That import is a fifth of the agent's load time, and an
-agent that has just started must renew its lease first.
+The thread also imports pyroute2, after a delay. An agent that has just started must renew its lease first.
 """
 
 import asyncio
@@ -90,7 +89,7 @@ def is_running(address: str) -> bool | None:
 
     Blocks until the kernel answers. Raises OSError.
     """
-    from pyroute2 import IPRoute
+    from pyroute2.iproute import IPRoute
     from pyroute2.netlink.exceptions import NetlinkError
 
     try:

@@ -10,7 +10,8 @@ import ssl
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Final, Protocol
+from importlib import import_module
+from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import urlsplit
 
 from synod.agent.member.membership import Membership, MembershipFiles, remove_tree
@@ -18,18 +19,19 @@ from synod.base.errors import ConfigError, StorageError
 from synod.config.schema import EMBEDDED, ETCD, Settings
 from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, LeaseTiming
 from synod.engine.protocol.events import Event, Persisted, PersistFailed, SnapshotPersisted
-from synod.log.etcd.machine import EtcdLog
 from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.log.protocol.events import Answered
 from synod.log.protocol.interface import Backend
 from synod.log.protocol.membership import Configuration
 from synod.log.raft.machine import Raft
-from synod.log.runtime.etcd_gateway import Endpoint, Gateway
 from synod.log.runtime.writer import LogWriter, create_log
 from synod.log.wal.files import reporting
 from synod.log.wal.replay import RejoinRequiredError
 from synod.loop.clock import SystemEntropy
 from synod.net.sockets import explain
+
+if TYPE_CHECKING:
+    from synod.log.runtime.etcd_gateway import Gateway
 
 PLACES: Final = {EMBEDDED: "on its nodes", ETCD: "in etcd"}
 
@@ -62,6 +64,17 @@ class Log(Protocol):
         """Finish the queued writes, then close the log."""
 
 
+def load_backends(settings: Settings) -> None:
+    """Import the modules for etcd if these settings could ever use them. Call this when the agent starts.
+
+    Most clusters never need them. They cannot be imported at their first use, such as a join or a migration:
+    by then an upgrade may have replaced them with those of another release.
+    """
+    if settings.endpoints:
+        import_module("synod.log.etcd.machine")
+        import_module("synod.log.runtime.etcd_gateway")
+
+
 def open_log(
     settings: Settings,
     files: MembershipFiles,
@@ -92,10 +105,12 @@ def prefix_of(settings: Settings, membership: Membership) -> str:
     return f"{settings.prefix}/{membership.cluster_id}/{generation}{membership.moves}"
 
 
-def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> Gateway:
+def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> "Gateway":
     """Return a client for etcd. Raises ConfigError if the endpoints or the TLS files are not usable."""
     if not settings.endpoints:
         raise ConfigError("no etcd endpoint is configured; set [Etcd] Endpoints= in synod.conf")
+    from synod.log.runtime.etcd_gateway import Endpoint, Gateway  # see load_backends()
+
     urls = [urlsplit(url) for url in settings.endpoints.split()]
     endpoints = [Endpoint(url.hostname or "", url.port or 0) for url in urls]
     return Gateway(endpoints, _tls_context(settings) if urls[0].scheme == "https" else None, answered)
@@ -156,6 +171,8 @@ class LogInEtcd:
     ) -> None:
         self.lease: Final = replace(ETCD_LEASE, asked=settings.lease_usec)
         self._gateway = open_gateway(settings, feed)
+        from synod.log.etcd.machine import EtcdLog  # see load_backends()
+
         self._record = _open_cache(files, membership, feed, is_new=is_new)
         self.core: Final = EtcdLog(
             name=membership.node,
