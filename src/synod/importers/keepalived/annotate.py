@@ -3,7 +3,7 @@
 
 A group consists of a target that has the placement, the unweighted checks, the addresses, the notify scripts
 and the weighted checks, in this order. So an address needs the unweighted checks, while a weighted check
-can only take it along to another node.
+can only take it along to another node. The addresses do not wait for each other.
 """
 
 import re
@@ -66,8 +66,8 @@ class _Group:
         self.first = next(iter(self.routers.values()))
         self.name = f"vrrp-{_plain(self.first.at.value())}"
         self.target = f"{self.name}.target"
-        self.chain = [self.target]
-        """The units that each require their predecessor."""
+        self.required = [self.target]
+        """The units that the next one requires and comes after."""
         self.members: list[str] = []
 
     def write(self) -> None:
@@ -77,9 +77,8 @@ class _Group:
                 checks.setdefault((name, bool(check.weight)), {})[node] = check
         for (name, is_weighted), by_node in checks.items():
             if not is_weighted and not self._is_watched(name, by_node):
-                self.chain.append(self._check(name, by_node))
-        for address in self.first.addresses:
-            self.chain.append(self._address(address))
+                self.required = [self._check(name, by_node)]
+        self.required = [self._address(address) for address in self.first.addresses] or self.required
         self._notify()
         for (name, is_weighted), by_node in checks.items():
             if is_weighted and self._weigh(by_node):
@@ -216,7 +215,7 @@ class _Group:
         if lines:
             unit = f"{self.name}-notify.service"
             self._file(unit, [*self._head("Notify Scripts of"), *_SERVICE, *lines, "", *self._follow(unit)])
-            self.chain.append(unit)
+            self.required = [unit]
 
     def _select(self, commands: dict[str, Command]) -> Command:
         """Return a command that runs each node's own command, because all nodes get the same files."""
@@ -229,8 +228,8 @@ class _Group:
     def _follow(self, unit: str) -> list[str]:
         """Add a unit to the group, and return its annotation."""
         self.members.append(unit)
-        last = self.chain[-1]
-        return ["[X-Synod]", _OVERLAP, f"Requires={last}", f"After={last}", f"ColocateWith={self.target}"]
+        needs = [f"{key}={one}" for key in ("Requires", "After") for one in self.required]
+        return ["[X-Synod]", _OVERLAP, *needs, f"ColocateWith={self.target}"]
 
     def _head(self, title: str) -> list[str]:
         description = f"Description={title} {self.name.removeprefix('vrrp-')}"
