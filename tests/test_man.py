@@ -96,6 +96,7 @@ def test_all_pages_are_there() -> None:
         "synod-history.7.rst",
         "synod-kubernetes.service.8.rst",
         "synod-lock.7.rst",
+        "synod-monitor.service.8.rst",
         "synod-ocf-promoted@.service.8.rst",
         "synod-ocf@.service.8.rst",
         "synod-operations.7.rst",

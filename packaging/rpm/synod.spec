@@ -159,7 +159,7 @@ units=$(%{programs}/synod-removal list-units)
 %systemd_preun $units
 
 %postun
-%systemd_postun_with_restart synod.service synod-bus.service synod-exporter.service synod-watchdog.service
+%systemd_postun_with_restart synod.service synod-bus.service synod-exporter.service synod-monitor.service synod-watchdog.service
 
 %post fence
 systemd-tmpfiles --create synod-fence.conf || :

@@ -7,11 +7,12 @@ import pytest
 
 from synod.api import methods, wire
 from synod.base.ocf import Report
-from synod.early import health, mount_users
+from synod.early import mount_users
 from synod.early.address.settings import parse_instance
 from synod.early.address.watch import fail
 from synod.early.mount_holders import Holders
 from synod.host.paths import Paths
+from synod.monitor import health
 from synod.ocf.agent_link import AgentLink
 from tests.libexec.test_synod_wait import ScriptedAgent
 
@@ -36,7 +37,6 @@ def reply(status, data=None):
     [
         (methods.HEALTH_CHECK, lambda _: health.fetch_settings("db.service")),
         (methods.HEALTH_CHECK, lambda _: health.fetch_settings("db.service", "cannot execute crul")),
-        (methods.HEALTH_CHECK_FAILED, lambda _: health.check("db.service", SETTINGS, 0)),
         (methods.HEALTH_CHECK_FAILED, lambda _: fail(parse_instance("2001:db8::1-64"), "no carrier")),
         (
             methods.MOUNT_BUSY,

@@ -54,6 +54,7 @@ def test_the_set_is_complete():
         "synod-kubernetes.service",
         "synod-lock-holders.service",
         "synod-mirror@.target",
+        "synod-monitor.service",
         "synod-mount-users@.service",
         "synod-ocf-promoted@.service",
         "synod-ocf-stop@.service",
@@ -83,7 +84,9 @@ def test_every_unit(name):
     assert all(word.startswith("man:") for word in unit.value("Unit", "Documentation").split())
 
 
-@pytest.mark.parametrize("name", [*WAITERS, "synod.service", "synod-watchdog.service"])
+@pytest.mark.parametrize(
+    "name", [*WAITERS, "synod.service", "synod-monitor.service", "synod-watchdog.service"]
+)
 def test_no_start_limit(name):
     """Frequent starts soon reach the default limit. A refused restart would disarm the watchdog."""
     assert load(name).value("Unit", "StartLimitIntervalSec") == "0"

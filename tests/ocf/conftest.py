@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.monitor.processes import MonitorProcess
 from tests.paths import ROOT, SRC
 
 UNIT = "synod-ocf@r.service"
@@ -29,6 +30,14 @@ class Host:
         shutil.copy(ROOT / "units/synod-ocf@.service", root / "usr/lib/systemd/system")
         for name in ("usr/lib/ocf/lib", "usr/lib/ocf/resource.d/heartbeat"):
             (root / name).symlink_to(f"/{name}")
+        (programs := root / "usr/lib/synod").mkdir()
+        (programs / "synod-stub").symlink_to(ROOT / "libexec/synod-stub")
+        (programs / "synod-ocf").write_text(
+            f"#!{sys.executable} -BS\nimport sys\nsys.path.append({str(SRC)!r})\n"
+            "from synod.ocf.main import main\nsys.exit(main())\n"
+        )
+        (programs / "synod-ocf").chmod(0o755)
+        self.monitor = MonitorProcess(root)
         self.manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.manager.bind("")
         self.manager.settimeout(WAIT_SEC)
@@ -52,8 +61,8 @@ class Host:
 
     def begin(self, verb: str, **variables: str) -> subprocess.Popen[str]:
         variables |= dict.fromkeys(("SYNOD_ROOT", "HA_RSCTMP", "CREDENTIALS_DIRECTORY"), str(self.root))
-        variables |= {"PATH": os.defpath, "PYTHONPATH": str(SRC)}
-        argv = (sys.executable, "-BSc", "from synod.ocf.main import *; sys.exit(main())", verb, UNIT)
+        variables |= {"PATH": os.defpath}
+        argv = (self.root / "usr/lib/synod/synod-ocf", verb, UNIT)
         self.children.append(
             subprocess.Popen(
                 argv,
@@ -90,7 +99,7 @@ def stop(child: subprocess.Popen[str]) -> tuple[int, str]:
 @pytest.fixture
 def host(tmp_path_factory):
     host = Host(tmp_path_factory.mktemp("ocf"))
-    with host.manager:
+    with host.manager, host.monitor:
         yield host
     for child in host.children:
         with child:

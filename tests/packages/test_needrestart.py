@@ -21,4 +21,10 @@ def test_only_the_daemons_that_hold_nothing_are_restarted() -> None:
     dropin = ROOT / "packaging/tree/etc/needrestart/conf.d/synod.conf"
     argv = ["perl", "-e", RESTARTED, str(dropin), *ours, "dbus.service", "db.service"]
     restarted = subprocess.run(argv, capture_output=True, text=True, check=True, timeout=30).stdout.split()
-    assert restarted == ["synod-bus.service", "synod-exporter.service", "synod.service", "db.service"]
+    assert restarted == [
+        "synod-bus.service",
+        "synod-exporter.service",
+        "synod-monitor.service",
+        "synod.service",
+        "db.service",
+    ]

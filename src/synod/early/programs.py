@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Explains why a service could not execute a program, for synod-health@ and for the linter."""
+"""Explains why a service could not execute a program, for the monitor and for the linter."""
 
 import os
 

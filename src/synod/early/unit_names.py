@@ -33,6 +33,7 @@ OWN_UNITS = (
     "synod-pre.target",
     "synod-disks.",
     "synod-health@",
+    "synod-monitor.",
     "synod-mount-users@",
     "synod-ocf-stop@",
     "synod-proof@",

@@ -288,6 +288,16 @@ class Paths:
         return self.root / "run/synod-drbd"
 
     @property
+    def stub_program(self) -> Path:
+        """The main process of the units that synod-monitor.service(8) serves."""
+        return self.root / "usr/lib/synod/synod-stub"
+
+    @property
+    def monitor_socket(self) -> Path:
+        """Where synod-monitor.service(8) listens for stubs."""
+        return self.root / "run/synod-monitor/monitor.sock"
+
+    @property
     def crm_programs(self) -> Path:
         """The directory of the stand-ins for Pacemaker's programs; see synod-ocf@.service(8)."""
         return self.root / "usr/lib/synod/crm"

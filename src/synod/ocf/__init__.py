@@ -6,6 +6,7 @@ their environment, and main.py is the program. peers.py and agent_link.py connec
 clone, and requests.py has the commands of the role's unit. metadata.py belongs to ``synodctl verify``.
 drbd/ is a program of its own, which DRBD and the runner call.
 
-Each resource has a process of its own, so the runner imports neither asyncio nor a library.
+Each start and each resource with peers has a process of its own, so the runner imports neither asyncio nor a
+library. synod.monitor takes over the other resources after their start.
 Source: OCF Resource Agent API 1.1.
 """

@@ -11,7 +11,7 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC
 from synod.ocf.peers import notify_variables
-from synod.ocf.protocol import Finished, Run
+from synod.ocf.protocol import NOT_INSTALLED, Finished, Run
 from synod.ocf.saved import Saved
 
 KILL_SEC: Final = 1
@@ -22,15 +22,44 @@ _PIPE_BYTES: Final = 1 << 16
 """The capacity of a pipe, so a single read gets everything that an action wrote before its exit."""
 
 
+def command_of(saved: Saved, run: Run, runner_pid: int) -> tuple[list[str], dict[str, str]]:
+    """Return the arguments and the environment of an action. ``runner_pid`` is the unit's main process."""
+    meta = dict(run.meta)
+    if (notification := run.notification) is not None:
+        meta |= notify_variables(notification, saved.environment["OCF_RESOURCE_INSTANCE"])
+        if run.action == "notify":
+            meta["notify_type"] = "post" if notification.is_post else "pre"
+            meta["notify_operation"] = notification.operation.value
+    environment = {
+        **{f"OCF_RESKEY_CRM_meta_{name}": value for name, value in meta.items()},
+        **saved.environment,
+        "SYNOD_OCF_RUNNER": str(runner_pid),
+        "SYNOD_OCF_ENDING": "1" if run.is_ending else "",
+        "OCF_RESKEY_CRM_meta_name": run.action,
+        "OCF_RESKEY_CRM_meta_timeout": str(run.timeout_usec // USEC_PER_MSEC),
+        "OCF_RESKEY_CRM_meta_interval": str(run.interval_usec // USEC_PER_MSEC),
+    }
+    argv = [saved.program, run.action]
+    if saved.wrapper and run.action in ("start", "monitor") and not run.is_ending:
+        argv = [saved.wrapper, run.action, saved.program]
+    return argv, environment
+
+
+def not_executed(saved: Saved, cause: str | None) -> Finished:
+    """Return the result of an action whose program could not be executed."""
+    return Finished(NOT_INSTALLED, f"cannot execute {saved.program}: {cause}")
+
+
 class Actions:
     """Runs one action at a time. ``output`` and ``pidfd`` are descriptors for select().
 
     All actions share a pipe that stays open, because daemons inherit it and may keep writing.
     """
 
-    def __init__(self, saved: Saved) -> None:
+    def __init__(self, saved: Saved, pipe: tuple[int, int] | None = None) -> None:
+        """``pipe`` is that of an earlier program of this process, if any."""
         self._saved = saved
-        self.output, self._writer = os.pipe()
+        self.output, self.writer = pipe or os.pipe()
         os.set_blocking(self.output, False)
         self.pidfd: int | None = None
         self._pid = 0
@@ -38,35 +67,19 @@ class Actions:
         self._partial_line = b""
         self._reason = ""
         lines = (line.strip() for secret in saved.secrets for line in secret.splitlines())
-        self._secrets = sorted(filter(None, lines), key=len, reverse=True)
+        self.secrets = sorted(filter(None, lines), key=len, reverse=True)
+        """The texts that the output must not show, the longest first."""
 
     def begin(self, run: Run) -> None:
         """Start an action in a new session. Raises OSError if the resource agent cannot be executed."""
         self._reason = ""
-        meta = dict(run.meta)
-        if (notification := run.notification) is not None:
-            meta |= notify_variables(notification, self._saved.environment["OCF_RESOURCE_INSTANCE"])
-            if run.action == "notify":
-                meta["notify_type"] = "post" if notification.is_post else "pre"
-                meta["notify_operation"] = notification.operation.value
-        environment = {
-            **{f"OCF_RESKEY_CRM_meta_{name}": value for name, value in meta.items()},
-            **self._saved.environment,
-            "SYNOD_OCF_RUNNER": str(os.getpid()),
-            "SYNOD_OCF_ENDING": "1" if run.is_ending else "",
-            "OCF_RESKEY_CRM_meta_name": run.action,
-            "OCF_RESKEY_CRM_meta_timeout": str(run.timeout_usec // USEC_PER_MSEC),
-            "OCF_RESKEY_CRM_meta_interval": str(run.interval_usec // USEC_PER_MSEC),
-        }
-        argv = [self._saved.program, run.action]
-        if self._saved.wrapper and run.action in ("start", "monitor") and not run.is_ending:
-            argv = [self._saved.wrapper, run.action, self._saved.program]
+        argv, environment = command_of(self._saved, run, os.getpid())
         self._pid = os.posix_spawn(
             argv[0],
             argv,
             environment,
             setsid=True,
-            file_actions=[(os.POSIX_SPAWN_DUP2, self._writer, target) for target in (1, 2)],
+            file_actions=[(os.POSIX_SPAWN_DUP2, self.writer, target) for target in (1, 2)],
             setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),  # Python ignores them
         )
         self.pidfd = os.pidfd_open(self._pid)
@@ -102,7 +115,7 @@ class Actions:
         self._partial_line = rest
         for line in filter(None, lines):
             text = os.fsdecode(line)
-            for secret in self._secrets:
+            for secret in self.secrets:
                 text = text.replace(secret, "***")
             text = re.sub(r"[\x00-\x1f\udc80-\udcff]", " ", text)
             if text.startswith(_REASON):

@@ -81,7 +81,7 @@ class Input(Enum):
 
 TRANSITIONS: Final = Transitions[State, Input](
     {
-        State.NEW: {Input.PROCEED: State.JOINING},
+        State.NEW: {Input.PROCEED: State.JOINING, Input.DONE: State.IDLE},
         State.JOINING: {Input.PROCEED: State.PROBING, Input.OPERATE: State.BEFORE},
         State.PROBING: {Input.OPERATE: State.BEFORE, Input.DONE: State.IDLE, Input.END: State.ENDED},
         State.BEFORE: {
@@ -222,6 +222,10 @@ class Lifecycle:
                 if self._run is not None and self.deadline is not None and self.deadline <= self._now:
                     self._effects.append(PlainEffect.KILL)
                     self._finish(Finished(None))
+            case Request.RESUME:
+                self._peers.set_role(Role.UNPROMOTED)
+                self._monitored_at = self._now
+                self._go(Input.DONE)
             case _ if self.state is State.NEW:
                 self._goal, self._wait_until = event, Usec(self._now + JOIN_USEC)
                 self._go(Input.PROCEED)

@@ -2,7 +2,9 @@
 """The program of synod-ocf@.service(8).
 
 Usage:
-    synod-ocf run UNIT      start the resource, monitor it, and stop it at SIGTERM
+    synod-ocf run UNIT      start the resource, have it monitored, and stop it at SIGTERM
+    synod-ocf finish UNIT SAVED OUTPUT WRITER
+                            stop the resource of a stub that has no monitor; the numbers are its descriptors
     synod-ocf reload UNIT   have the runner reload the resource
     synod-ocf stop UNIT     stop a resource that its runner has left behind
     synod-ocf repeat UNIT   repeat the failed stop of a resource, and the failed demotion of its role
@@ -26,9 +28,10 @@ from synod.host.paths import Paths
 from synod.ocf import handover, requests, saved
 from synod.ocf.actions import log
 from synod.ocf.protocol import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Request
-from synod.ocf.runner import Runner, show
+from synod.ocf.runner import TERMINATING, Runner, show
 
 USAGE: Final = "usage: synod-ocf run|reload|stop|repeat|promote|demote UNIT; see synod-ocf@.service(8)"
+_UNIT_VERBS: Final = ("run", "reload", "stop", "repeat")
 _REQUESTS: Final = {"reload": requests.reload, "promote": requests.promote, "demote": requests.demote}
 
 
@@ -36,9 +39,11 @@ def main() -> int:
     """Run the command line, and return the exit status of the man page."""
     ensure_standard_streams()
     match sys.argv[1:]:
-        case [verb, unit] if verb in ("reload", *_COMMANDS) and is_unit_name(unit) and is_resource(unit):
+        case [verb, unit] if verb in _UNIT_VERBS and is_unit_name(unit) and is_resource(unit):
             paths = Paths.from_environment()
         case ["promote" | "demote" as verb, unit] if is_unit_name(unit) and is_role(unit):
+            paths = Paths.from_environment()
+        case ["finish" as verb, unit, *numbers] if len(numbers) == 3 and all(map(str.isdecimal, numbers)):
             paths = Paths.from_environment()
         case _:
             log(USAGE)
@@ -59,7 +64,7 @@ def _catch_termination() -> int:
     """Return a descriptor that becomes readable at SIGTERM or SIGINT."""
     reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
     signal.set_wakeup_fd(writer)
-    for number in (signal.SIGTERM, signal.SIGINT):
+    for number in TERMINATING:
         signal.signal(number, lambda *_: None)
     return reader
 
@@ -86,6 +91,14 @@ def _stop(unit: str, paths: Paths, terminated: int) -> int:
     return _drive(Runner(unit, resource, paths, terminated), Request.STOP, unit, paths)
 
 
+def _finish(unit: str, paths: Paths, terminated: int) -> int:
+    file, output, writer = map(int, sys.argv[3:])
+    for one in (file, output, writer):
+        os.set_inheritable(one, False)
+    resource = saved.parse(os.pread(file, os.fstat(file).st_size, 0), paths.resource_saved(unit))
+    return _drive(Runner(unit, resource, paths, terminated, (output, writer)), Request.STOP, unit, paths)
+
+
 def _repeat(unit: str, paths: Paths, terminated: int) -> int:
     """Act in place of the ExecStopPost= of those units that are down. synod-ocf-stop@ keeps them down."""
     resource, role = saved.read(paths.resource_saved(unit)), role_of(unit)
@@ -110,4 +123,4 @@ def _drive(runner: Runner, first: Request, unit: str, paths: Paths) -> int:
     return end.status
 
 
-_COMMANDS: Final = {"run": _run, "stop": _stop, "repeat": _repeat}
+_COMMANDS: Final = {"run": _run, "stop": _stop, "finish": _finish, "repeat": _repeat}

@@ -36,11 +36,13 @@ MEANINGS: Final = {
 
 
 class Request(Enum):
-    """The events without data. START, ADOPT or STOP is the first event; TICK is due at the deadline."""
+    """The events without data. The first is START, ADOPT, RESUME or STOP; TICK is due at the deadline."""
 
     START = auto()
     ADOPT = auto()
     """Take over a running resource. If the probe does not find it healthy, exit without another action."""
+    RESUME = auto()
+    """Go on with a resource without peers, after another machine has reached READY."""
     STOP = auto()
     RELOAD = auto()
     PROMOTE = auto()

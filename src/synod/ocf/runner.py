@@ -3,10 +3,14 @@
 
 Another process of root asks for an action on the control socket. It sends the action's name as one packet,
 and receives "ok" or the problem.
+
+A resource without roles and notifications has no state but that it runs. After its start, the runner
+therefore executes libexec/synod-stub, and monitor/ocf.py drives the rest of the life cycle.
 """
 
 import os
 import select
+import signal
 import socket
 import time
 from collections.abc import Iterator
@@ -19,11 +23,10 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.early.notify import notify
 from synod.host.paths import Paths
 from synod.ocf import handover
-from synod.ocf.actions import KILL_SEC, Actions, log
+from synod.ocf.actions import KILL_SEC, Actions, log, not_executed
 from synod.ocf.agent_link import AgentLink
 from synod.ocf.machine import Lifecycle, State
 from synod.ocf.protocol import (
-    NOT_INSTALLED,
     Effect,
     Event,
     Exit,
@@ -38,7 +41,10 @@ from synod.ocf.protocol import (
 from synod.ocf.saved import Saved
 
 PACKET_BYTES: Final = 4096
-_REQUESTS: Final = {b"reload": Request.RELOAD, b"promote": Request.PROMOTE, b"demote": Request.DEMOTE}
+REQUESTS: Final = {"reload": Request.RELOAD, "promote": Request.PROMOTE, "demote": Request.DEMOTE}
+UNKNOWN_REQUEST: Final = "the runner does not know this request"
+TERMINATING: Final = (signal.SIGTERM, signal.SIGINT)
+_STUB_VARIABLES: Final = ("NOTIFY_SOCKET", "JOURNAL_STREAM", "SYNOD_ROOT")
 _PEER_SEC: Final = 1
 """How long a client may take to send. A stop of the resource waits meanwhile."""
 _MARGIN_USEC: Final = (KILL_SEC + 4) * USEC_PER_SEC
@@ -49,6 +55,25 @@ def show(text: str, *, is_problem: bool) -> None:
     """Log a line, and make it the status text of the unit."""
     log(f"<3>{text}" if is_problem and "JOURNAL_STREAM" in os.environ else text)
     notify(f"STATUS={text}")
+
+
+def line_of(saved: Saved, status: Status) -> str:
+    """Return the line for the journal and for the status text."""
+    agent = saved.agent
+    place = f"{agent.file}:{agent.line}: " if status.is_problem else ""
+    return f"{place}{agent.value}: {status.text}"
+
+
+def reply_of(saved: Saved, reply: Reply) -> str:
+    """Return the packet for a client of the control socket."""
+    return f"{saved.agent.value}: {reply.problem}" if reply.problem else "ok"
+
+
+def extension_of(machine: Lifecycle, now: Usec) -> str:
+    """Return the notification that gives the unit's job the time for the current step, or ""."""
+    if machine.state in (State.IDLE, State.MONITORING):
+        return ""
+    return f"EXTEND_TIMEOUT_USEC={max((machine.deadline or 0) - now, 0) + _MARGIN_USEC}"
 
 
 @contextmanager
@@ -66,6 +91,20 @@ def _answer(client: socket.socket, text: str) -> None:
         client.send(text.encode())
 
 
+def _execute_with(argv: list[str], descriptors: tuple[int, ...], environment: dict[str, str]) -> None:
+    """Execute a program with the numbers of these descriptors as further arguments. Raises OSError."""
+    try:
+        for one in descriptors:
+            os.set_inheritable(one, True)
+        signal.signal(
+            signal.SIGXFSZ, signal.SIG_DFL
+        )  # Python ignores it, and the actions would inherit that
+        os.execve(argv[0], [*argv, *map(str, descriptors)], environment)  # noqa: S606
+    finally:
+        for one in descriptors:
+            os.set_inheritable(one, False)
+
+
 def _now() -> Usec:
     return Usec(time.monotonic_ns() // 1000)  # the clock of select() and of systemd's timeouts
 
@@ -73,7 +112,9 @@ def _now() -> Usec:
 class Runner:
     """Runs a resource until it has stopped, or until its stop has failed."""
 
-    def __init__(self, unit: str, saved: Saved, paths: Paths, terminated: int) -> None:
+    def __init__(
+        self, unit: str, saved: Saved, paths: Paths, terminated: int, pipe: tuple[int, int] | None = None
+    ) -> None:
         """``terminated`` is a descriptor that becomes readable when the unit is to stop. It is not read."""
         self._unit = unit
         self._saved = saved
@@ -88,7 +129,7 @@ class Runner:
             clone_max=saved.clone_max,
         )
         self._agent = AgentLink(paths.agent_socket, unit)
-        self._actions = Actions(saved)
+        self._actions = Actions(saved, pipe)
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._clients: list[tuple[Request, socket.socket]] = []
 
@@ -102,9 +143,8 @@ class Runner:
                     if isinstance(effect, Exit):
                         return effect
                     event = self._execute(effect) or event
-                if self._machine.state not in (State.IDLE, State.MONITORING):
-                    remaining = max((self._machine.deadline or 0) - _now(), 0)
-                    notify(f"EXTEND_TIMEOUT_USEC={remaining + _MARGIN_USEC}")
+                if extension := extension_of(self._machine, _now()):
+                    notify(extension)
 
     def _wait(self) -> Event:
         actions, agent = self._actions, self._agent
@@ -130,10 +170,10 @@ class Runner:
         client = self._listener.accept()[0]
         client.settimeout(_PEER_SEC)
         with suppress(OSError):
-            if request := _REQUESTS.get(client.recv(PACKET_BYTES)):
+            if request := REQUESTS.get(client.recv(PACKET_BYTES).decode(errors="replace")):
                 self._clients.append((request, client))
                 return request
-        _answer(client, "the runner does not know this request")
+        _answer(client, UNKNOWN_REQUEST)
         return Request.TICK
 
     def _reply(self, request: Request, text: str) -> None:
@@ -143,7 +183,6 @@ class Runner:
         self._clients = [pair for pair in self._clients if pair[0] is not request]
 
     def _execute(self, effect: Effect) -> Finished | None:
-        agent = self._saved.agent
         match effect:
             case Run():
                 return self._begin(effect)
@@ -155,19 +194,40 @@ class Runner:
                     Path(address).unlink(missing_ok=True)
                     self._listener.bind(address)
                 self._listener.listen()
+                self._become_stub()
                 notify("READY=1")
-            case Status(text, is_lasting=False):
-                log(f"{agent.value}: {text}")
-            case Status(text, is_problem):
-                place = f"{agent.file}:{agent.line}: " if is_problem else ""
-                show(f"{place}{agent.value}: {text}", is_problem=is_problem)
+            case Status(is_lasting=False):
+                log(line_of(self._saved, effect))
+            case Status():
+                show(line_of(self._saved, effect), is_problem=effect.is_problem)
             case Unhealthy(problem):
                 self._agent.report_failure(problem)
             case Report():
                 self._agent.send(effect, _now())
-            case Reply(request, problem):
-                self._reply(request, f"{agent.value}: {problem}" if problem else "ok")
+            case Reply(request):
+                self._reply(request, reply_of(self._saved, effect))
         return None
+
+    def _become_stub(self) -> None:
+        """Leave the resource to the monitor. Return only if this runner has to stay."""
+        if self._saved.is_promotable or self._saved.notifies or self._terminated is None:
+            return
+        program, actions = str(self._paths.stub_program), self._actions
+        environment = {name: os.environ[name] for name in _STUB_VARIABLES if name in os.environ}
+        environment["SYNOD_SECRETS"] = "\n".join(actions.secrets)
+        # The exec would lose a signal that has been caught. One that comes later ends the process, and with
+        # it the start; ExecStopPost= then stops the resource.
+        handlers = {number: signal.signal(number, signal.SIG_DFL) for number in TERMINATING}
+        try:
+            # The stub keeps the file open, so that it can stop the resource even if somebody removes it.
+            with self._paths.resource_saved(self._unit).open("rb") as file:
+                descriptors = (file.fileno(), actions.output, actions.writer, self._listener.fileno())
+                if not select.select([self._terminated], [], [], 0)[0]:
+                    _execute_with([program, "ocf", self._unit], descriptors, environment)
+        except OSError as error:
+            log(f"The resource is monitored without synod-monitor.service: {error}")
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
 
     def _begin(self, run: Run) -> Finished | None:
         try:
@@ -175,5 +235,5 @@ class Runner:
         except OSError as error:
             if error.filename is None:
                 raise  # the action may have begun; systemd ends it, and ExecStopPost= stops the resource
-            return Finished(NOT_INSTALLED, f"cannot execute {self._saved.program}: {error.strerror}")
+            return not_executed(self._saved, error.strerror)
         return None

@@ -158,9 +158,15 @@ def write(path: Path, saved: Saved) -> None:
 def read(path: Path) -> Saved | None:
     """Return the file's contents, or None if it does not exist. Raises ConfigError or OSError."""
     try:
-        fields = json.loads(path.read_bytes())
-        return Saved(**fields | {"agent": Setting(**fields["agent"]), "timing": Timing(**fields["timing"])})
+        return parse(path.read_bytes(), path)
     except FileNotFoundError:
         return None
+
+
+def parse(text: str | bytes, path: Path) -> Saved:
+    """Parse what was read from the file. Raises ConfigError."""
+    try:
+        fields = json.loads(text)
+        return Saved(**fields | {"agent": Setting(**fields["agent"]), "timing": Timing(**fields["timing"])})
     except (ValueError, TypeError, KeyError):
         raise ConfigError(f"{path} is damaged; stop the resource by hand, then remove the file") from None

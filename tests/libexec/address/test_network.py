@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.monitor.processes import MonitorProcess, program_of, wait
 from tests.paths import SRC
 
 pytestmark = pytest.mark.root
@@ -173,11 +174,16 @@ def test_neighbours_are_told_and_learn_it(cable, instance, expected):
 
 
 @contextlib.contextmanager
-def watching(cable, tmp_path, instance, timeout="infinity"):
-    """Run the program as systemd does. Yield it, and a function that waits for a status with some text."""
+def watching(cable, tmp_path, instance, timeout="infinity", monitor_side="left"):
+    """Run the program as systemd does, beside a monitor.
+
+    Yield the program, a function that waits for a status with some text, and the monitor.
+    """
     argv = ("ip", "netns", "exec", cable.name("left"), cable.program, "start", instance)
     environment = {"NOTIFY_SOCKET": str(tmp_path / "notify"), "SYNOD_LINK_TIMEOUT_SEC": timeout}
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+    monitor = MonitorProcess(cable.roots / "left", ("ip", "netns", "exec", cable.name(monitor_side)))
+    with monitor, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        (tmp_path / "notify").unlink(missing_ok=True)
         manager.bind(environment["NOTIFY_SOCKET"])
         manager.settimeout(30)
 
@@ -187,17 +193,78 @@ def watching(cable, tmp_path, instance, timeout="infinity"):
         with subprocess.Popen(argv, env=cable.environment("left") | environment) as process:
             try:
                 says(f"READY=1\nSTATUS={instance.replace('-', '/')} is on eth0")
-                yield process, says
+                yield process, says, monitor
             finally:
                 process.kill()
 
 
 def test_a_stop_needs_no_second_process(cable, tmp_path):
     """During an upgrade, ExecStopPost= may be unable to import its modules."""
-    with watching(cable, tmp_path, V4) as (process, _):
+    with watching(cable, tmp_path, V4) as (process, _, _):
         process.terminate()
         assert process.wait(30) == -signal.SIGTERM
     assert V4.replace("-", "/") not in cable.ip("left", "addr")
+
+
+def rests(process):
+    wait(lambda: program_of(process.pid) == "sh")
+
+
+def test_the_monitor_removes_the_address_of_a_stub(cable, tmp_path):
+    with watching(cable, tmp_path, V4) as (process, _, _):
+        rests(process)
+        process.terminate()
+        assert process.wait(30) == -signal.SIGTERM
+        wait(lambda: "192.0.2.10" not in cable.ip("left", "addr"))
+
+
+@pytest.mark.parametrize("instance", [V4, V6])
+def test_a_stub_outlasts_its_monitor_and_the_next_one_sees_a_loss(cable, tmp_path, instance):
+    shown = instance.replace("-", "/")
+    with watching(cable, tmp_path, instance) as (process, _, monitor):
+        for is_seen_at_once in (True, False):
+            rests(process)
+            if not is_seen_at_once:
+                monitor.kill()
+            assert shown in cable.ip("left", "addr")
+            cable.ip("left", "addr", "del", shown, "dev", "eth0")
+            if not is_seen_at_once:
+                monitor.start()
+            wait(lambda: shown in cable.ip("left", "addr"))
+        rests(process)
+
+
+def test_a_stub_announces_a_new_mac_address_and_reports_a_lost_carrier(cable, tmp_path):
+    with watching(cable, tmp_path, V4, timeout="1") as (process, says, _):
+        rests(process)
+        with cable.overhearing("right") as heard:
+            cable.ip("left", "link", "set", "eth0", "address", "02:00:00:00:00:77")
+            assert next(heard) == "arp 1 192.0.2.10"
+        rests(process)
+        cable.ip("right", "link", "set", "eth0", "down")
+        says("has no carrier")
+        assert process.wait(30) == 1
+
+
+@pytest.mark.parametrize("is_started_again", [False, True])
+def test_a_monitor_that_comes_late_changes_no_address(cable, tmp_path, is_started_again):
+    with watching(cable, tmp_path, V4) as (process, _, monitor):
+        rests(process)
+        with monitor.frozen():
+            process.terminate()
+            process.wait(30)
+            cable.ok("left", "stop", V4)
+            if is_started_again:
+                cable.ok("left", "start", V4)
+        wait(lambda: not monitor.connections())
+        assert ("192.0.2.10" in cable.ip("left", "addr")) is is_started_again
+
+
+def test_an_address_in_another_namespace_than_the_monitor_is_watched(cable, tmp_path):
+    with watching(cable, tmp_path, V4, monitor_side="right") as (process, _, _):
+        wait(lambda: b"\0watch\0" in Path(f"/proc/{process.pid}/cmdline").read_bytes())
+        cable.ip("left", "addr", "del", "192.0.2.10/24", "dev", "eth0")
+        wait(lambda: "192.0.2.10" in cable.ip("left", "addr"))
 
 
 CHANGES = {
@@ -214,8 +281,8 @@ CHANGES = {
 def test_a_stop_removes_the_address_whoever_has_touched_it(cable, tmp_path, instance, change):
     host, prefix = instance.split("-")
     before = cable.ip("left", "-o", "addr", "show", "scope", "global")
-    with watching(cable, tmp_path, instance):
-        pass  # the main process is killed
+    with watching(cable, tmp_path, instance) as (_, _, monitor):
+        monitor.kill()  # and then the main process
     for line in CHANGES[change]:
         cable.ip("left", *line.format(host=host, prefix=prefix).split())
     cable.ok("left", "stop", instance)
@@ -285,7 +352,7 @@ def test_it_is_ready_first_and_tells_the_neighbours_twice_more(cable, tmp_path):
 @pytest.mark.parametrize("instance", [V4, V6])
 def test_a_lost_address_is_added_again_when_no_other_host_has_it(cable, tmp_path, instance):
     shown = instance.replace("-", "/")
-    with watching(cable, tmp_path, instance) as (_, says):
+    with watching(cable, tmp_path, instance) as (_, says, _):
         cable.ok("right", "start", instance, SYNOD_PROBE_MSEC="0")
         cable.ip("left", "addr", "del", shown, "dev", "eth0")
         says("already in use on the network")
@@ -297,7 +364,7 @@ def test_a_lost_address_is_added_again_when_no_other_host_has_it(cable, tmp_path
 
 @pytest.mark.parametrize(("instance", "own"), [(V4, "192.0.2.1/24"), (V6, "2001:db8::1/64")])
 def test_a_link_that_is_created_again_gets_the_address_after_its_own(cable, tmp_path, instance, own):
-    with watching(cable, tmp_path, instance) as (_, says):
+    with watching(cable, tmp_path, instance) as (_, says, _):
         cable.ip("left", "link", "del", "eth0")
         says("no longer exists")
         cable.ip("left", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "peer0")
@@ -309,7 +376,7 @@ def test_a_link_that_is_created_again_gets_the_address_after_its_own(cable, tmp_
 
 
 def test_it_fails_when_the_carrier_stays_away(cable, tmp_path):
-    with watching(cable, tmp_path, V4, timeout="1") as (process, says):
+    with watching(cable, tmp_path, V4, timeout="1") as (process, says, _):
         cable.ip("right", "link", "set", "eth0", "down")
         says("has no carrier")
         assert process.wait(30) == 1

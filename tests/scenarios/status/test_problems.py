@@ -274,3 +274,12 @@ def test_a_check_that_cannot_be_executed_is_a_warning_on_every_node_until_it_can
         assert (warned(), health(world)) == ([True] * 3, Health.WARNING)
         synodctl(world, "b", end)
         becomes(world, lambda: health(world) is Health.OK and not any(warned()), "the warning has ended")
+
+
+@pytest.mark.parametrize("name", ["synod-address@vip", "synod-ocf@db"])
+def test_a_resource_without_a_monitor_is_a_warning(name: str) -> None:
+    world = running(spec(name, prefer="b:10"), spec("db", requires=name, after=name))
+    for error, expected in (("synod-monitor.service is not running", Health.WARNING), ("", Health.OK)):
+        synodctl(world, "b", NoteCheckError(unit=u(name), error=error))
+        world.run(SEC)
+        assert health(world) is expected

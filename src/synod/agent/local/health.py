@@ -49,7 +49,7 @@ class HealthChecks:
 
 
 def check_settings(spec: UnitSpec | None) -> HealthCheck | None:
-    """Return the settings for libexec/synod-health, or None if the unit has no check.
+    """Return the settings for monitor/health.py, or None if the unit has no check.
 
     ``spec`` must be this node's own annotation: root runs the command, so it must not come from the log.
     Raises UsageError if a specifier cannot be expanded for the unit's name.

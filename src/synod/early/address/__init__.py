@@ -12,8 +12,10 @@ removes it wherever it is, and fails unless the kernel shows it on no interface.
 the node's own, is never changed. An added address also has a mark in the kernel (IFA_PROTO, Linux 5.18). The
 agent makes its own check after a stop (presence.py).
 
-Under systemd, start keeps running and watches the address. It adds a lost address again. If the address or
-its link stays unusable, it reports a failed health check to the agent, or outside a cluster exits with 1.
+Under systemd, start repeats its announcement and then executes libexec/synod-stub, for which the monitor
+watches the address. After a change of the address or its link, the stub executes this program again. It then
+adds a lost address again. If the address or its link stays unusable, it reports a failed health check to the
+agent, or outside a cluster exits with 1.
 
 A start should take little longer than the probe, so only built-in modules are imported. The program builds
 the kernel's messages and the packets itself: rtnetlink(7), packet(7), ARP (RFC 826, RFC 5227) and neighbour

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Chooses the interface for an address, and adds the address there."""
 
+from _socket import AF_INET
 from errno import EEXIST
 
 from synod.early.address.neighbours import Segment, show_mac
@@ -117,8 +118,31 @@ def take(
             OWNED.remove(address)
             FOREIGN.write(address)
         raise
-    for holding in kernel.holdings(address.family):
-        if holding.packed == address.packed and not holding.is_ours:
+    for holding in kernel.copies(address):
+        if not holding.is_ours:
             kernel.delete(address, link.index)
             reason = "this kernel cannot mark addresses; Linux 5.18 or later is needed"
             raise AddressError(f"{address}: {reason}", 6)
+
+
+def remove(address: Address, kernel: Kernel) -> None:
+    """Remove every copy of an address that its unit has added or adopted, and check that none is left.
+
+    Raises AddressError or OSError.
+    """
+    copies = kernel.copies(address)
+    if not (OWNED.exists(address) or any(is_marked(address, each) for each in copies)):
+        return
+    for holding in copies:
+        if address.family == AF_INET:
+            # The setting is not restored: another instance may be removing its address right now.
+            kernel.promote_secondaries(holding.index)
+        kernel.delete(Address(address.family, address.packed, holding.prefix), holding.index)
+    names = kernel.interfaces_with(address)
+    if names:
+        raise AddressError(
+            f"{address.host} is on {' and '.join(names)} again after its removal;"
+            " remove it from the configuration of the program that adds it"
+        )
+    ADOPTABLE.remove(address)
+    OWNED.remove(address)

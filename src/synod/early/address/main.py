@@ -4,15 +4,12 @@
 import _signal  # type: ignore[import-not-found]  # the module signal would import enum
 import posix
 import sys
-from _socket import (
-    AF_INET,
-)
 from errno import EACCES, EPERM
 
-from synod.early.address.interfaces import choose_link, existing, is_marked, take
+from synod.early.address.interfaces import choose_link, existing, remove, take
 from synod.early.address.neighbours import Segment, announce
-from synod.early.address.netlink import Kernel
-from synod.early.address.records import ADOPTABLE, FOREIGN, OWNED
+from synod.early.address.netlink import Kernel, Link, network_namespace
+from synod.early.address.records import FOREIGN, OWNED
 from synod.early.address.settings import (
     Address,
     AddressError,
@@ -26,17 +23,22 @@ from synod.early.notify import notify
 
 USAGE = "usage: synod-address start|announce|stop|status ADDRESS-PREFIXLEN"
 VERBS = ("start", "announce", "stop", "status")
+STUB_VERBS = ("repair", "watch")
+"""With these the monitor returns an address to this program. They also take the name of its interface."""
 
 
 def main(arguments: list[str]) -> int:
     """Run the program, and return its exit status."""
-    verb = arguments[1] if len(arguments) == 3 else ""
-    if verb not in VERBS:
+    verb = arguments[1] if len(arguments) > 1 else ""
+    if verb not in {3: VERBS, 4: STUB_VERBS}.get(len(arguments), ()):
         print(USAGE, file=sys.stderr)
         return 2
     text, code = "", 0
     try:
         address = parse_instance(arguments[2])
+        if verb in STUB_VERBS:
+            # An unknown MAC address has the effect that the address is announced.
+            return keep(address, Link(0, arguments[3], 0, 0, b""), Kernel(), may_leave=verb == "repair")
         action = {"start": start, "announce": announce_again, "stop": stop, "status": status}[verb]
         return action(address, Kernel())
     except AddressError as error:
@@ -56,7 +58,7 @@ def main(arguments: list[str]) -> int:
 
 
 def start(address: Address, kernel: Kernel) -> int:
-    """Add and announce the address. Under systemd, then watch it until the process ends."""
+    """Add and announce the address. Under systemd, then go on with keep()."""
     links, holdings = kernel.links(), kernel.holdings(address.family)
     FOREIGN.remove(address)
     try:
@@ -65,7 +67,7 @@ def start(address: Address, kernel: Kernel) -> int:
         FOREIGN.write(address)
         raise
     seconds = parse_probe(setting("SYNOD_PROBE_MSEC"))
-    timeout_sec = parse_link_timeout(setting("SYNOD_LINK_TIMEOUT_SEC"))
+    parse_link_timeout(setting("SYNOD_LINK_TIMEOUT_SEC"))  # a wrong value must fail the start
     wanted = setting("SYNOD_INTERFACE")
     if link is None:
         link = choose_link(address, links, holdings, wanted)
@@ -79,9 +81,40 @@ def start(address: Address, kernel: Kernel) -> int:
     _signal.signal(_signal.SIGTERM, lambda *_: terminate(address))
     notify(f"READY=1\nSTATUS={address} is on {link.name}")
     del segment  # closing its socket later would delay the stop
-    if b"NOTIFY_SOCKET" in posix.environ:
-        Watch(address, link, kernel).run(timeout_sec)
-    return 0
+    return keep(address, link, kernel, may_leave=True) if b"NOTIFY_SOCKET" in posix.environ else 0
+
+
+def keep(address: Address, link: Link, kernel: Kernel, *, may_leave: bool) -> int:
+    """Watch the address until the process ends, or ``may_leave`` it to the monitor once it is in order."""
+    watch, timeout_sec = Watch(address, link, kernel), parse_link_timeout(setting("SYNOD_LINK_TIMEOUT_SEC"))
+    while True:
+        _signal.signal(_signal.SIGTERM, lambda *_: terminate(address))
+        watch.run(timeout_sec, until_in_order=may_leave)
+        try:
+            become_stub(address, watch.link)
+        except OSError as error:
+            print(f"{address} is watched without the monitor: {error.strerror}", file=sys.stderr)
+        may_leave = False
+
+
+def become_stub(address: Address, link: Link) -> None:
+    """Execute synod-stub with the details for monitor/addresses.py. Raises OSError, or does not return."""
+    program = sys.argv[0].removesuffix("address") + "stub"
+    details = (
+        link.name,
+        link.mac.hex(),
+        OWNED.identity(address),
+        setting("INVOCATION_ID"),
+        network_namespace(),
+    )
+    kept = (b"SYNOD_", b"NOTIFY_SOCKET", b"INVOCATION_ID")
+    environment = {name: value for name, value in posix.environ.items() if name.startswith(kept)}
+    # Python runs a handler some time after the signal, and the exec would lose a signal in between.
+    _signal.pthread_sigmask(_signal.SIG_BLOCK, [_signal.SIGTERM])
+    _signal.signal(_signal.SIGTERM, _signal.SIG_DFL)
+    _signal.pthread_sigmask(_signal.SIG_UNBLOCK, [_signal.SIGTERM])
+    unit = f"synod-address@{address.host}-{address.prefix}.service"
+    posix.execve(program, [program, "address", unit, *details], environment)
 
 
 def terminate(address: Address) -> None:
@@ -92,7 +125,7 @@ def terminate(address: Address) -> None:
     """
     _signal.signal(_signal.SIGTERM, _signal.SIG_DFL)
     try:
-        stop(address, Kernel())  # a new connection, because the signal may have interrupted a request
+        remove(address, Kernel())  # a new connection, because the signal may have interrupted a request
     finally:
         _signal.raise_signal(_signal.SIGTERM)
 
@@ -107,23 +140,8 @@ def announce_again(address: Address, kernel: Kernel) -> int:
 
 
 def stop(address: Address, kernel: Kernel) -> int:
-    """Remove every copy of an address that start() has added or adopted, and check that none is left."""
-    copies = [each for each in kernel.holdings(address.family) if each.packed == address.packed]
-    if not (OWNED.exists(address) or any(is_marked(address, each) for each in copies)):
-        return 0
-    for holding in copies:
-        if address.family == AF_INET:
-            # The setting is not restored: another instance may be removing its address right now.
-            kernel.promote_secondaries(holding.index)
-        kernel.delete(Address(address.family, address.packed, holding.prefix), holding.index)
-    names = kernel.interfaces_with(address)
-    if names:
-        raise AddressError(
-            f"{address.host} is on {' and '.join(names)} again after its removal;"
-            " remove it from the configuration of the program that adds it"
-        )
-    ADOPTABLE.remove(address)
-    OWNED.remove(address)
+    """Remove the address, if start() has added or adopted it."""
+    remove(address, kernel)
     return 0
 
 

@@ -108,8 +108,19 @@ class Kernel:
 
     def holdings(self, family: int) -> list[Holding]:
         """List this node's addresses of a family."""
+        return self._holdings(family, b"")
+
+    def copies(self, address: Address) -> list[Holding]:
+        """List where this node has the address, with any prefix length."""
+        return [
+            one for one in self._holdings(address.family, address.packed) if one.packed == address.packed
+        ]
+
+    def _holdings(self, family: int, part: bytes) -> list[Holding]:
         found = []
         for body in self.ask(RTM_GETADDR, NLM_DUMP, pack("=BBBBI", family, 0, 0, 0, 0)):
+            if part not in body:  # each of hundreds of units would parse the addresses of all others
+                continue
             kind, prefix, _, _, index = unpack_from("=BBBBI", body)
             values = attributes(body, 8)
             # On a point-to-point link, IFA_ADDRESS is the peer's address.
@@ -120,7 +131,7 @@ class Kernel:
 
     def interfaces_with(self, address: Address) -> list[str]:
         """Return the sorted names of the interfaces that have the address, with any prefix length."""
-        indexes = {each.index for each in self.holdings(address.family) if each.packed == address.packed}
+        indexes = {each.index for each in self.copies(address)}
         links = self.links() if indexes else {}
         return sorted(links[index].name if index in links else f"interface {index}" for index in indexes)
 
@@ -164,6 +175,14 @@ class Kernel:
         for kind, value in values:
             body += pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
         return body
+
+
+def network_namespace() -> str:
+    """Return a text that is the same for all processes that see the same tables; "" if it is unknown."""
+    try:
+        return posix.readlink("/proc/self/ns/net")
+    except OSError:
+        return ""
 
 
 def attributes(body: bytes, offset: int) -> dict[int, bytes]:

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Watches an address that has been added, and repairs or reports its loss."""
+"""Watches an address that has been added, and repairs or reports its loss.
+
+While the address is in order, monitor/addresses.py watches it instead.
+"""
 
 import posix
 import sys
@@ -48,8 +51,11 @@ class Watch:
         group = RTMGRP_IPV4_IFADDR if address.family == AF_INET else RTMGRP_IPV6_IFADDR
         self.changes.bind((0, RTMGRP_LINK | group))
 
-    def run(self, timeout_sec: float) -> None:
-        """Watch until a signal ends the process. Outside a cluster, raises AddressError; see fail()."""
+    def run(self, timeout_sec: float, *, until_in_order: bool) -> None:
+        """Watch forever, or until the address is usable and has been announced.
+
+        Outside a cluster, raises AddressError; see fail().
+        """
         while True:
             try:
                 self.repair()
@@ -61,16 +67,23 @@ class Watch:
             if self.problem and monotonic() - self.problem_since >= timeout_sec:
                 fail(self.address, self.problem)
             repeat_sec = max(self.repeats[0] - monotonic(), 0) if self.repeats else None
-            self.wait(RETRY_SEC if self.problem else repeat_sec)
+            if self.problem or not until_in_order:
+                self.wait(RETRY_SEC if self.problem else repeat_sec)
+            elif repeat_sec is None:
+                return
+            else:
+                sleep(
+                    repeat_sec
+                )  # not wait(): each of the addresses that start together would wake all others
 
     def repair(self) -> None:
         """Add and announce the address as necessary. Raises AddressError or OSError if it is not usable."""
         address, old = self.address, self.link
-        links, holdings = self.kernel.links(), self.kernel.holdings(address.family)
-        link = next((links.get(one.index) for one in holdings if one.packed == address.packed), None)
+        links = self.kernel.links()
+        link = next((links.get(one.index) for one in self.kernel.copies(address)), None)
         is_lost = link is None
         if link is None:
-            link = self.add_again(links, holdings)
+            link = self.add_again(links, self.kernel.holdings(address.family))
         require_carrier(address, link)
         self.link = link
         if is_lost or self.problem or link.mac != old.mac:

@@ -19,7 +19,14 @@ from synod.engine.protocol.events import JobDone, TimeoutRead
 from synod.engine.units.per_node import PerNodeController
 from synod.model.commands import Change
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, JobNote, NoteJobs
-from synod.model.unit_state import AUTO_RESTART, MOVING_STATES, UP_STATES, subject_of
+from synod.model.unit_state import (
+    AUTO_RESTART,
+    MOVING_STATES,
+    UP_STATES,
+    is_address,
+    ocf_stop_of,
+    subject_of,
+)
 
 SLOW_USEC: Final = Usec(5 * USEC_PER_SEC)
 """A start or stop that ends sooner costs no query and no entry. It is well below any time to start."""
@@ -42,7 +49,7 @@ class JobNotes:
         self._refusals: dict[UnitName, dict[tuple[str, UnitName], str]] = {}
         """For each annotated unit: the texts, by the type of the job and by the unit or its helper."""
         self._check_errors: dict[UnitName, str] = {}
-        """What synod-health@ has last reported to this agent. For other units, the log's note stays."""
+        """What the monitor or a stub has last told this agent. For other units, the log's note stays."""
         self._proposed: dict[UnitName, None] = {}
 
     @property
@@ -117,7 +124,8 @@ class JobNotes:
         if needed or note.refusal:
             note = replace(note, refusal="; ".join(needed.values())[:REFUSAL_LENGTH_MAX])
         spec = view.specs[unit]
-        if not (seen.active in UP_STATES and spec.health_check and spec.has_checks_on):
+        is_monitored = (spec.health_check and spec.has_checks_on) or is_address(unit) or ocf_stop_of(unit)
+        if not (seen.active in UP_STATES and is_monitored):
             self._check_errors.pop(unit, None)
             check_error = ""
         else:

@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Runs the HealthCheck= of a unit at intervals, in synod-health@.service.
+
+The monitor counts consecutive failures, and the agent decides how to react. Once the threshold is reached,
+every failure is reported. So a lost or ignored report does no harm, and the agent need not keep results.
+
+The monitor asks the agent for the settings before each check, so that a daemon-reload takes effect without a
+restart. It runs no check while the agent does not reply. The same request says why the command cannot be
+executed, if so. That is no failure of the unit, which a mistyped command would stop on every node in turn.
+"""
+
+from typing import TYPE_CHECKING, Final, NoReturn, cast
+
+from synod.base.usec import USEC_PER_SEC
+from synod.early.agent_call import call, report_failed_check
+from synod.early.programs import absence
+from synod.monitor.stub import Ended, Stub, now
+
+if TYPE_CHECKING:
+    from synod.api.replies import HealthCheck
+
+AGENT_SEC: Final = 15
+"""Longer than systemd needs to restart a hung agent."""
+RETRY_USEC: Final = 2 * USEC_PER_SEC
+"""The retry interval while the agent returns no settings."""
+
+
+def fetch_settings(unit: str, error: str = "") -> "HealthCheck | None":
+    """Report why the command cannot run. Return the check, or None without one or without a reply."""
+    has_succeeded, data = call(
+        "health-check", {"unit": unit} | ({"error": error} if error else {}), AGENT_SEC
+    )
+    return cast("HealthCheck | None", data) if has_succeeded else None
+
+
+def serve(stub: Stub, unit: str) -> NoReturn:
+    """Check a unit until GoneError is raised."""
+    failures, logged = 0, ""
+    settings = fetch_settings(unit)
+    error = absence(settings["argv"][0]) if settings else ""  # the first check may be minutes away
+    while True:
+        if error != logged:
+            stub.log(f"<3>{unit} is not checked: {error}" if error else f"<5>{unit} is checked again.")
+            fetch_settings(unit, logged := error)
+        stub.rest()
+        stub.receive(now() + (settings["interval_usec"] if settings else RETRY_USEC))
+        # An agent of version 0.1 refuses a request with an error.
+        previous, settings = settings, (error and fetch_settings(unit, error)) or fetch_settings(unit)
+        if not settings or settings != previous:
+            failures = 0
+        elif (ended := _run(stub, settings)).error:
+            program = settings["argv"][0]
+            failures, error = 0, absence(program) or f"cannot execute {program}: {ended.error}"
+        else:
+            failures, error = _count(stub, unit, settings, ended, failures), ""
+
+
+def _run(stub: Stub, settings: "HealthCheck") -> Ended:
+    stub.run(settings["argv"], settings["timeout_usec"])
+    return Ended.parse(stub.receive_or_kill(now() + settings["timeout_usec"]))
+
+
+def _count(stub: Stub, unit: str, settings: "HealthCheck", ended: Ended, failures: int) -> int:
+    """Log and report a result, and return the new number of consecutive failures."""
+    if ended.code == 0:
+        if failures:
+            stub.log(f"<5>The health check of {unit} succeeds again.")
+        return 0
+    if ended.code is None:
+        reason = f"timeout after {settings['timeout_usec'] / USEC_PER_SEC:g}s"
+    else:
+        reason = f"exit status {ended.code}" if ended.code > 0 else f"signal {-ended.code}"
+    failures += 1
+    if failures <= settings["threshold"]:
+        stub.log(ended.text.rstrip())
+        stub.log(f"<4>The health check of {unit} failed ({failures} of {settings['threshold']}): {reason}")
+    if failures >= settings["threshold"]:
+        report_failed_check(unit, reason, AGENT_SEC)
+    return failures
