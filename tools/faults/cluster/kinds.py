@@ -22,6 +22,7 @@ _HOG_SEC: Final = 6
 _HOGS: Final = 6
 """Busy processes per node: several times the machine's processors, over all nodes."""
 _COMMAND_SEC: Final = 60.0
+_MONITOR: Final = "synod-monitor.service"
 
 
 class Then(Enum):
@@ -129,6 +130,21 @@ def kill_agents(cluster: Cluster, holder: str) -> None:
     time.sleep(7)
 
 
+def kill_monitors(cluster: Cluster, holder: str) -> None:
+    """Kill the holder's monitor, and the next ones."""
+    for _ in range(4):
+        cluster.systemctl(holder, "kill", "--signal=SIGKILL", _MONITOR)
+        time.sleep(1)
+
+
+def cut_without_monitor(cluster: Cluster, holder: str) -> None:
+    """Cut the holder from both others, and keep its monitor from working until the lease has ended."""
+    cut_all_links(cluster, holder)
+    for _ in range(12):
+        cluster.systemctl(holder, "kill", "--signal=SIGKILL", _MONITOR)
+        time.sleep(0.25)
+
+
 def hog(cluster: Cluster, holder: str) -> None:
     """Keep every processor busy on all nodes."""
     del holder
@@ -220,6 +236,8 @@ KINDS: Final = (
     Kind(name="stopped", text="SIGSTOP of the holder's agent", inject=freeze_agent, then=Then.RUNS),
     Kind(name="killed", text="kill -9 of the holder's agent", inject=kill_agent, then=Then.STAYS),
     Kind(name="killed-all", text="kill -9 of all agents", inject=kill_agents, then=Then.STAYS),
+    Kind(name="monitor", text="kill -9 of the holder's monitor", inject=kill_monitors, then=Then.STAYS),
+    Kind(name="cut-monitor", text="cut off, and no monitor", inject=cut_without_monitor, then=Then.MOVES),
     Kind(
         name="slow-stop",
         text=f"cut off, and a stop that takes {SLOW_SEC} s",
