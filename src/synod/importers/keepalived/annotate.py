@@ -27,6 +27,8 @@ _WEIGHTED_RETRY_SEC: Final = 60
 """The same for a weighted check. It is longer because each new attempt moves an address that is up."""
 _OVERLAP: Final = "AllowOverlap=yes"
 """As in VRRP, a node takes over when it hears no other, without a quorum or a proof."""
+_NO_PROBE: Final = "Environment=SYNOD_PROBE_MSEC=0"
+"""A holder that a packet filter has cut off keeps its address, and still answers ARP requests for it."""
 _SERVICE: Final = ("[Service]", "Type=oneshot", "RemainAfterExit=yes")
 
 
@@ -193,15 +195,15 @@ class _Group:
         return unit
 
     def _address(self, address: str) -> str:
-        unit, lines = f"synod-address@{address}.service", []
+        unit, lines = f"synod-address@{address}.service", ["[Service]", _NO_PROBE]
         interface, *others = {router.addresses[address] for router in self.routers.values()}
         if interface and not others:
-            lines = ["[Service]", f"Environment=SYNOD_INTERFACE={interface}", ""]
+            lines.append(f"Environment=SYNOD_INTERFACE={interface}")
         else:
             what = f"{unit}: the nodes name no common interface, so each takes the one in that network"
             hint = "on a node that has none, set SYNOD_INTERFACE in a drop-in"
             self.result.changed.append(self.first.at.remark(what, hint))
-        self._file(f"{unit}.d/50-keepalived.conf", [*lines, *self._follow(unit)])
+        self._file(f"{unit}.d/50-keepalived.conf", [*lines, "", *self._follow(unit)])
         return unit
 
     def _notify(self) -> None:
