@@ -52,6 +52,7 @@ from synod.model.commands import (
     ReportDevices,
     ReportManager,
     ReportSpecs,
+    ReportUnnamed,
     RequestedRole,
     ResetFailed,
     RestoreDesired,
@@ -137,6 +138,8 @@ GOLDEN: list[tuple[Command, str]] = [
         "a0ce00989680ce0098968003c3c2c290c3a094ab7765622e73657276696365c0c2a0c3c40105c40163"
         "0791a162",
     ),
+    (ReportUnnamed(node=A, unnamed=(DB,), named=(X,)),
+     "94ccc1a16191aa64622e7365727669636591a9782e73657276696365"),
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
         SetDesired(unit=DB, desired=Desired.STARTED, node=A, grants=(NewGrant(unit=DB, instance=0, node=B),),
@@ -367,7 +370,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 76
+TAGS_ASSIGNED = 77
 """The number of tags that were ever assigned. It never decreases."""
 
 

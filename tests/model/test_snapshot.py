@@ -198,6 +198,9 @@ anything = st.one_of(
     st.builds(commands.Alarm, node=nodes, unit=units, text=st.just("something"), kind=...),
     builds(commands.ResetFailed, units=st.just(()) | st.tuples(units)),
     builds(NoteJobs, node=nodes, unit=units, note=st.builds(JobNote, refusal=st.sampled_from(["", "no"]))),
+    builds(
+        commands.ReportUnnamed, node=nodes, unnamed=st.tuples(units), named=st.just(()) | st.tuples(units)
+    ),
     builds(commands.StartProviders, unit=units, node=nodes, revision=st.just(0)),
     builds(
         ReportTimer,

@@ -126,11 +126,11 @@ class Components:
         # Dependencies across nodes
         self.readiness: Final = Readiness(view, up_files, open_gates)
         self.barriers: Final = StopBarriers(view, self.readiness, log_core)
-        saved = SavedStates(view, saved_states)
+        self._saved = saved = SavedStates(view, saved_states)
         self.stop_causes: Final = StopCauses(view, self.readiness, self.barriers, saved)
         self.start_check: Final = StartCheck(view, self.readiness, self.barriers, self.stop_causes)
         restart_deps = RestartDependencies(view, self.readiness, self.barriers, self.proposals)
-        publisher = Publisher(view, self.readiness, self.barriers, restart_deps)
+        self._publisher = publisher = Publisher(view, self.readiness, self.barriers, restart_deps)
         self.mirrors: Final = Mirrors(view, self.readiness, publisher, self.barriers, up_files, saved)
 
         # Local units
@@ -373,6 +373,19 @@ class Components:
             if (deadline := component.deadline) is not None:
                 first = sooner(first, deadline)
         return first
+
+    def discard(self, unit: UnitName) -> None:
+        """Drop what the components know of a forgotten template instance."""
+        for one in (
+            self._saved,
+            self.proposals,
+            self._publisher,
+            self.mirrors,
+            self.stop_requests,
+            self.reporter,
+            self.per_node,
+        ):
+            one.discard(unit)
 
     def tick(self, now: Usec) -> None:
         """Run the timers of each component whose deadline has passed."""

@@ -66,6 +66,7 @@ from synod.model.commands import (
     NodeState,
     Origin,
     PreferParent,
+    ReportUnnamed,
     RequestedRole,
     ResetFailed,
     SaveMember,
@@ -249,6 +250,11 @@ class Node:
             if row.grant_on(me) is not None or me in row.found or exported(unit) or is_watched(unit)
         )
         return tuple(dict.fromkeys([*listed, *self.view.ticket_deadlines]))
+
+    @property
+    def requested_units(self) -> set[UnitName]:
+        """The units for which a start or stop request is waiting."""
+        return {request.unit for request in self._components.start_requests.waiters.waiting.values()}
 
     @property
     def may_run_exclusive(self) -> bool:
@@ -548,6 +554,7 @@ class Node:
         components.administration.reconcile()
         components.delays.reconcile()
         components.planning.reconcile()
+        self._unit_router.discard_forgotten()
 
         self._peer_router.greet()
         # After the watchdog, which begins and suspends the lease. The streams are idle without a lease.
@@ -612,6 +619,8 @@ class Node:
             self._components.site.asked(command)
         elif isinstance(command, SaveMember) and not change.refusal:
             self._components.site_clients.answered(command.answers)
+        elif isinstance(command, ReportUnnamed):
+            self._unit_router.note_removed(change.units)
         elif isinstance(command, PreferParent):
             self.tiers.attachment.reconsider()
         elif isinstance(command, CloseLog) and not change.refusal:

@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Passes what the host reports about local units, their jobs and their annotations to the components."""
 
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import assert_never
 
+from synod.base.ids import UnitName
 from synod.engine.components import Components
 from synod.engine.context.view import NodeView
 from synod.engine.protocol import events
+from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
 
@@ -16,6 +19,7 @@ class UnitRouter:
     def __init__(self, view: NodeView, components: Components) -> None:
         self._view = view
         self._components = components
+        self._removed: dict[UnitName, None] = {}
 
     def handle(
         self, event: events.UnitObserved | events.UnitRefreshed | events.JobDone | events.SpecsLoaded
@@ -45,7 +49,7 @@ class UnitRouter:
             case events.SpecsLoaded(specs=specs, units=units, errors=errors, started=started):
                 components.late.loaded(started)
                 now = {spec.unit: spec for spec in specs}
-                gone = [unit for unit in self._view.specs if unit not in now]
+                changed = self._changed(event, now)
                 self._view.set_specs(now, errors)
                 self._view.set_triggers(event.triggers)
                 components.fail_counts.forget(event.edited)
@@ -53,10 +57,36 @@ class UnitRouter:
                 for seen in units:
                     self._observe(seen)
                 self._view.set_units_read()
-                components.mirrors.reread()
-                self._view.outbox.enqueue([*gone, *now, *errors, *self._view.state.rows])
+                if changed:
+                    components.mirrors.reread()
+                self._view.outbox.enqueue(changed)
             case _:
                 assert_never(event)
+
+    def note_removed(self, units: Iterable[UnitName]) -> None:
+        """Record those of an entry's units whose rows it has removed."""
+        self._removed |= {unit: None for unit in units if unit not in self._view.state.rows}
+
+    def discard_forgotten(self) -> None:
+        """Free the memory and the files of the instances that have lost their rows and their annotations."""
+        view = self._view
+        for unit in list(self._removed) if view.is_current and view.are_units_read else ():
+            if unit in view.state.rows:
+                del self._removed[unit]
+            elif unit not in view.specs and view.observed(unit).is_gone and not view.may_be_starting(unit):
+                del self._removed[unit]
+                self._components.discard(unit)
+                view.discard(unit)
+
+    def _changed(self, event: events.SpecsLoaded, specs: Mapping[UnitName, UnitSpec]) -> list[UnitName]:
+        """List the units that an event changes, and those that their old or new annotations name."""
+        view = self._view
+        if not view.are_units_read:
+            return [*specs, *event.errors, *view.state.rows]
+        changed = [*_differing(view.specs, specs), *_differing(view.errors, event.errors), *event.edited]
+        changed += _differing(view.triggers, event.triggers)
+        versions = (one.get(unit) for unit in changed for one in (view.specs, specs))
+        return [*changed, *(name for spec in versions if spec is not None for name in spec.named)]
 
     def _observe(self, unit: LocalUnit) -> None:
         was_stopping = self._view.observed(unit.unit).job == "stop"
@@ -76,3 +106,8 @@ class UnitRouter:
         self._components.reporter.unit_seen(unit.unit)
         self._view.outbox.enqueue([subject_of(unit.unit)])
         self._components.barriers.advance_served()
+
+
+def _differing(old: Mapping[UnitName, object], new: Mapping[UnitName, object]) -> list[UnitName]:
+    pairs = ((unit, old.get(unit), new.get(unit)) for unit in {**old, **new})
+    return [unit for unit, before, now in pairs if before is not now and before != now]

@@ -15,6 +15,7 @@ Units:
 - spec, placement, spec_index: a unit's parsed annotation, its placement settings, and their indexes.
 - node_names: the names in an annotation that belong to no member.
 - adoption: which annotation applies, and what becomes of pre-existing instances.
+- instances: when the row of a stopped template instance is removed.
 - transaction: the desired states that follow from the dependencies.
 - providers: the providers that a takeover starts.
 - grants: grants, the targets of moves, and start locks.

@@ -313,6 +313,19 @@ class ReportSpecs:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReportUnnamed:
+    """Reports stopped template instances that nothing on a node names; see instances.py."""
+
+    TAG = 193
+    LEVEL = 2
+
+    node: NodeName
+    unnamed: tuple[UnitName, ...]
+    named: tuple[UnitName, ...] = ()
+    """The instances for which the node withdraws an earlier report."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AdoptSpec:
     """Adopts the spec that ``node`` reports, even if other nodes report a different spec."""
 
@@ -945,6 +958,7 @@ class Change:
     refusal: str = ""
     """Why the command did not take effect; empty if it did."""
     units: tuple[UnitName, ...] = ()
+    """A unit may have no row, or may have lost it by this command."""
     nodes: tuple[NodeName, ...] = ()
     offered: tuple[UnitName, ...] = ()
     """Further units that only gained a possible node. Only that node and the leader must check them."""
@@ -975,6 +989,7 @@ Command = (
     | RestoreDesired
     | RemoveNode
     | ReportSpecs
+    | ReportUnnamed
     | AdoptSpec
     | SetDesired
     | MoveUnit

@@ -7,7 +7,8 @@ is a member (docs/safety.md, 4.15). Everything that this module does not name is
 
 from dataclasses import replace
 
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
+from synod.early.unit_names import template_of
 from synod.model.commands import (
     Command,
     Desired,
@@ -100,11 +101,19 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
             commands.append(DrainNode(node=node, is_drained=old.is_drained))
     commands += _role_changes(state, backup)
     known = [unit for unit, row in state.rows.items() if row.spec is not None and unit in backup.rows]
-    if any(backup.rows[unit].desired not in (None, state.rows[unit].desired) for unit in known):
-        started = tuple(unit for unit in known if backup.rows[unit].desired is Desired.STARTED)
+    lost = forgotten_since(state, backup)
+    if lost or any(backup.rows[unit].desired not in (None, state.rows[unit].desired) for unit in known):
+        started = (*(unit for unit in known if backup.rows[unit].desired is Desired.STARTED), *lost)
         stopped = tuple(unit for unit in known if backup.rows[unit].desired is Desired.STOPPED)
         commands.append(RestoreDesired(started=started, stopped=stopped))
     return commands
+
+
+def forgotten_since(state: ClusterState, backup: ClusterState) -> list[UnitName]:
+    """List the template instances that a backup wants, and that need a row before they can be restored."""
+    templates = {name for report in state.files.names.values() for name in report.templates}
+    wanted = (unit for unit, row in backup.rows.items() if row.is_wanted and unit not in state.rows)
+    return [unit for unit in wanted if template_of(unit) in templates]
 
 
 def _role_changes(state: ClusterState, backup: ClusterState) -> list[SetRole]:
@@ -180,6 +189,7 @@ def differences(state: ClusterState, backup: ClusterState) -> list[str]:
                 lines.append(f"{'drain' if command.is_drained else 'undrain'} {command.node}")
             case RestoreDesired():
                 lines += [f"start {unit}" for unit in state.lacking(command.started, Desired.STARTED)]
+                lines += [f"start {unit}" for unit in forgotten_since(state, backup)]
                 lines += [f"stop {unit}" for unit in state.lacking(command.stopped, Desired.STOPPED)]
     lines += [
         f"leave the attribute {name} of {node} as it is, because it may be a fact about data "

@@ -193,6 +193,8 @@ class Row:
     """
     stopped_on: tuple[NodeName, ...] = field(default=(), metadata={SINCE: 2})
     """For a per-node unit: the nodes on which a stop job has ended the instance since its start request."""
+    unnamed_on: dict[NodeName, int] = field(default_factory=dict, metadata={SINCE: 2})
+    """For an idle instance: the nodes on which nothing names it, each with the index of its report."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -213,6 +215,7 @@ class Row:
             missed_by=dict(self.missed_by),
             disks=dict(self.disks),
             job_notes=dict(self.job_notes),
+            unnamed_on=dict(self.unnamed_on),
         )
 
     @property
@@ -397,6 +400,7 @@ class Row:
         self.missed_by.pop(node, None)
         self.disks.pop(node, None)
         self.job_notes.pop(node, None)
+        self.unnamed_on.pop(node, None)
         self.note_stop_job(node, is_stopped=False)
 
     def note_jobs(self, node: NodeName, note: JobNote) -> None:

@@ -59,6 +59,7 @@ from synod.model.commands import (
     ReportDevices,
     ReportManager,
     ReportSpecs,
+    ReportUnnamed,
     ResetFailed,
     RestoreDesired,
     Retry,
@@ -99,6 +100,7 @@ from synod.model.grants import (
     void,
 )
 from synod.model.inhibitors import InhibitorCommand
+from synod.model.instances import Instances
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, NoteJobs
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
@@ -139,6 +141,7 @@ _NoInputOfPlans = (
     | InhibitorCommand
     | PushCommand
     | RecordRequest
+    | ReportUnnamed
 )
 
 
@@ -210,6 +213,8 @@ class ClusterState:
                 row.next_run = None  # a timer misses no run while it is meant to be down
             if row.is_floating and row.pin is not None and self._is_move_over(row, row.pin):
                 row.pin = None
+            if row.unnamed_on and not isinstance(command, ReportUnnamed):
+                row.unnamed_on = {}
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
         if change.nodes and all(level > self.level for level in self._levels()):
@@ -274,6 +279,7 @@ class ClusterState:
                 | ReportDisks()
                 | NoteJobs()
                 | ReportSpecs()
+                | ReportUnnamed()
                 | Observe()
                 | SetAddress()
                 | ConfirmPause()
@@ -294,7 +300,7 @@ class ClusterState:
             case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):
                 return "a report contains the annotation of another unit"
             case ReportSpecs() if not all(one.spec or is_unit_name(one.unit) for one in command.reports):
-                # Rows are never removed, and every agent passes the names of template instances to PID 1.
+                # Every agent passes the names of template instances to PID 1.
                 return "a report contains an invalid unit name"
             case _:
                 return ""
@@ -322,6 +328,11 @@ class ClusterState:
                 return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
             case ReportSpecs() | AdoptSpec():
                 return self._annotations.apply(command, index)
+            case ReportUnnamed():
+                alarmed = [alarm.unit for _, alarm in self.alarms]
+                return Instances(self.rows, self.nodes, self.specs, self.edges, alarmed).apply(
+                    command, index
+                )
             case ReportDisks():
                 return disk_rules.record(self.rows, command)
             case NoteJobs():

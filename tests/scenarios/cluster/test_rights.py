@@ -111,6 +111,7 @@ def speaking_for_c(world: CheckedWorld, sender: NodeName) -> list[commands.Comma
         commands.SetDesired(unit=DB, desired=Desired.STOPPED, node=C),
         commands.SetDesired(unit=DB, desired=Desired.STOPPED, node=sender, only_if_unneeded=True),
         commands.ReportSpecs(node=C, reports=(), is_complete=True),
+        commands.ReportUnnamed(node=C, unnamed=(DB,)),
         commands.ReportDevices(node=C, targets=(A,)),
         commands.AddToken(token="t", secret_hash=b"s", node=C),
         commands.Observe(node=C, observations=()),

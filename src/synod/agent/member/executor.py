@@ -148,6 +148,7 @@ class Executor:
         | effects.MarkStop
         | effects.UnmarkStop
         | effects.WriteSavedState
+        | effects.RemoveSavedState
         | effects.UpdateLock
         | effects.WriteLease
         | effects.RemoveLease
@@ -178,6 +179,8 @@ class Executor:
                 self._gate_files.unmark_stop(unit)
             case effects.WriteSavedState(unit=unit, saved_state=saved_state):
                 self._gate_files.write_saved_state(unit, saved_state)
+            case effects.RemoveSavedState(unit=unit):
+                self._gate_files.remove_saved_state(unit)
             case effects.UpdateLock(lock=lock):
                 self._gate_files.locks.update(lock)
             case effects.WriteLease():

@@ -31,7 +31,7 @@ from synod.host.watchdog import WatchdogFiles
 from synod.log.wal.inspect import newest_state
 from synod.log.wal.wal import FILE
 from synod.model.commands import Command, NodeState, NoOp, RestoreDesired
-from synod.model.generation import begin_generation, differences, restoring
+from synod.model.generation import begin_generation, differences, forgotten_since, restoring
 from synod.model.rows import NodeRow
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
@@ -243,6 +243,7 @@ class Recovery:
         for done, command in enumerate(commands):
             if isinstance(command, RestoreDesired):
                 await _wait_installed(member)
+                await member.unit_names.introduce(forgotten_since(member.node.state, state))
             await _commit(member, command, f"the restore ended after {done} of {len(commands)} changes: ")
         return {"changes": len(commands)}
 

@@ -120,6 +120,11 @@ class Proposals:
         """Stop retrying a pending proposal and settle it as unknown. It may be in the log already."""
         self._pending.pop(number).settled(None)
 
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        if self.proposed_state(unit) is None:
+            self._desired.pop(unit, None)
+
     def cancel_stop(self, unit: UnitName) -> None:
         """Settle the last proposal of a unit's desired state as refused, if it is an unsent stop."""
         number, desired = self._desired.get(unit, (0, None))

@@ -70,6 +70,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.ReportManager()
             | commands.SetDesired()
             | commands.ReportSpecs()
+            | commands.ReportUnnamed()
             | ReportFiles()
             | ReportNames()
             | ReportDisks()

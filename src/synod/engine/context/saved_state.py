@@ -10,7 +10,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.effects import WriteSavedState
+from synod.engine.protocol.effects import RemoveSavedState, WriteSavedState
 from synod.model.saved_state import (
     SavedBoundTarget,
     SavedDeadline,
@@ -114,6 +114,13 @@ class SavedStates:
         if type(record) is type(known) or non_default_fields(record) != non_default_fields(known):
             self._records[name] = record
             self._view.outbox.put(WriteSavedState(unit=name, saved_state=record))
+
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        helpers = (gate_of, hold_of, bound_of, pending_of, restart_of, deadline_of)
+        for name in (unit, *(helper_of(unit) for helper_of in helpers)):
+            if self._records.pop(name, None) is not None:
+                self._view.outbox.put(RemoveSavedState(unit=name))
 
     def _slot(self, unit: UnitName, record: SavedState) -> tuple[UnitName, SavedState]:
         """Return the file name for a record, and the record that the file holds now."""

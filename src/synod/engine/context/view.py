@@ -25,7 +25,7 @@ from synod.model.rows import LEASED_SHUTDOWN_LEVEL, Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
-from synod.model.unit_state import LocalUnit, hold_of
+from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of
 
 NO_UNIT: Final = UnitName("")
 """The unit name in an alarm that is about a node."""
@@ -68,6 +68,8 @@ class NodeView:
         self._indexes: Final[list[RowIndex[Any]]] = []
         self._own_testers: tuple[object, dict[str, list[UnitName]]] = None, {}
         """A value of ``specs``, with its units by the attributes that they name."""
+        self.row_changes = self._row_count = 0
+        """``row_changes`` grows whenever the state may have gained or lost a row."""
         self._fencers: Final[dict[NodeName, None]] = {}
         """The other online nodes that have a fence device for this node."""
         self.has_log = has_log
@@ -131,6 +133,8 @@ class NodeView:
     def set_state(self, state: ClusterState, changed: Iterable[NodeName] | None = None) -> None:
         """Set the replicated state after a snapshot, or after an entry that has changed these nodes."""
         self.state = state
+        self.row_changes += changed is None or len(state.rows) != self._row_count  # no entry does both
+        self._row_count = len(state.rows)
         for name in [*self._fencers, *state.nodes] if changed is None else changed:
             row = state.nodes.get(name)
             if row and self.me in row.fences and name != self.me and row.state is NodeState.ONLINE:
@@ -178,6 +182,12 @@ class NodeView:
             self._stopping[unit.unit] = None
         else:
             self._stopping.pop(unit.unit, None)
+
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        for name in (unit, hold_of(unit), pending_of(unit), mirror_of(unit), bound_of(unit)):
+            if self.observed(name).is_gone:
+                self._observed.pop(name, None)
 
     # Owned by fencing/watchdog.py
 

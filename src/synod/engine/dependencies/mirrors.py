@@ -349,6 +349,10 @@ class Mirrors:
                 if self._idle_since.get(provider) == since:
                     self._idle_since[provider] = self._view.now  # postponed: a barrier or job is in progress
 
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        self._stopped_users.pop(unit, None)
+
     def boot_over(self) -> None:
         """Let the targets stop that the boot has started without their providers."""
         self._view.outbox.enqueue(self._kept_for_boot)

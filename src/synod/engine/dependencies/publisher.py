@@ -76,6 +76,10 @@ class Publisher:
         if observed.is_gone:
             self._barriers.lower(unit)
 
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        self._reconciled.pop(unit, None)
+
     def is_known(self, unit: UnitName) -> bool:
         """Whether the export of a local unit is accurate. A new agent must reconcile the unit first."""
         return unit in self._reconciled or unit not in self._view.specs

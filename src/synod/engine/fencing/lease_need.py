@@ -36,6 +36,8 @@ class LeaseNeed:
             if nodes == old:
                 continue
             self._nodes_of[unit] = nodes
+            if not nodes:
+                del self._nodes_of[unit]
             self._replace(old, nodes)
 
     def note_locks(self) -> None:

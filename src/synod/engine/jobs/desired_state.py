@@ -360,6 +360,7 @@ class DesiredStateProposer:
     def _propose(self, request: PendingRequest, units: list[UnitName], desired: Desired) -> None:
         request.advance(RequestInput.PROPOSE)
         remaining = dict.fromkeys(units)
+        may_be_forgotten = units == [request.unit] and request.unit in self._view.state.rows
         for unit in units:
 
             def settled(change: Change | None, unit: UnitName = unit) -> None:
@@ -368,7 +369,7 @@ class DesiredStateProposer:
                 if is_unknown or request.client not in self._waiters.waiting:
                     return
                 if change is not None and change.refusal:
-                    self._waiters.end(request, ExitStatus.FAILURE, change.refusal)
+                    self._refused(request, change.refusal, may_be_forgotten=may_be_forgotten)
                     return
                 if isinstance(request, PendingGate) and not remaining:
                     self._stale_awaits.gate_committed(request.unit, request.received_at)
@@ -385,6 +386,14 @@ class DesiredStateProposer:
             if isinstance(request, PendingCommand):
                 set_desired = replace(set_desired, user=request.user)
             self._proposals.put(set_desired, settled, timeout_usec=self._timeout(request, unit))
+
+    def _refused(self, request: PendingRequest, reason: str, *, may_be_forgotten: bool) -> None:
+        """Fail a request, unless it is a start that has met the removal of its instance's row."""
+        if may_be_forgotten and request.unit not in self._view.state.rows and self._is_log_behind(request):
+            request.begin_again(Usec(self._view.now + GRACE_USEC))
+            self.begin(request)  # this node reports the instance again
+        else:
+            self._waiters.end(request, ExitStatus.FAILURE, reason)
 
     def _timeout(self, request: PendingRequest, unit: UnitName) -> Usec:
         """Return how long an entry is retried."""

@@ -63,7 +63,10 @@ REQUEST_TRANSITIONS: Final = Transitions[RequestState, RequestInput](
             RequestInput.CONFIRM: RequestState.CONFIRMING,
             RequestInput.NO_ENTRY_NEEDED: RequestState.COMMITTED,
         },
-        RequestState.PROPOSED: {RequestInput.ENTRIES_APPLIED: RequestState.COMMITTED},
+        RequestState.PROPOSED: {
+            RequestInput.ENTRIES_APPLIED: RequestState.COMMITTED,
+            RequestInput.ENTRY_NEEDED: RequestState.NEW,
+        },
         RequestState.CONFIRMING: {
             RequestInput.NO_ENTRY_NEEDED: RequestState.COMMITTED,
             RequestInput.ENTRY_NEEDED: RequestState.NEW,
@@ -131,7 +134,7 @@ class PendingRequest:
         self.unit: Final = unit
         self.received_at: Final = received_at
         self.deadline = deadline
-        self.grace_until: Final = grace_until
+        self.grace_until = grace_until
         """Until this time, reports of other nodes about the unit may still be missing from the log."""
         self.state = RequestState.NEW
         self.propose_at = NEVER
@@ -167,6 +170,11 @@ class PendingRequest:
         """Delay the proposal until the given time at the latest."""
         self.advance(RequestInput.DEFER)
         self.propose_at = until
+
+    def begin_again(self, grace_until: Usec) -> None:
+        """Return to NEW, because the entry has come after the removal of the unit's row."""
+        self.advance(RequestInput.ENTRY_NEEDED)
+        self.grace_until = grace_until
 
     def note_proposed(self, units: Iterable[UnitName]) -> None:
         """Record that the start of these units is proposed for this request."""

@@ -208,6 +208,10 @@ class StopRequests:
             reason = origin.describe(self._view.me)
             controller.lose(unit, reason, rules_out_node=origin.kind is not OriginKind.ENDED)
 
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        self._resumed.pop(unit, None)
+
     def resume(self, units: Iterable[UnitName]) -> None:
         """Take up the stops from before this agent's start, before a controller takes them for requests."""
         view = self._view

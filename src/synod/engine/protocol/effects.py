@@ -228,6 +228,13 @@ class WriteSavedState:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RemoveSavedState:
+    """Undo WriteSavedState."""
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class WriteLease:
     """Create the lease file, which is a start condition of every exclusive unit on this node."""
 
@@ -406,6 +413,7 @@ Effect = (
     | MarkStop
     | UnmarkStop
     | WriteSavedState
+    | RemoveSavedState
     | WriteLease
     | RemoveLease
     | Reply

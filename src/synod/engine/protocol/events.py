@@ -236,10 +236,11 @@ class StopPropagated:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecsLoaded:
-    """The annotations and states of this node's units, sent at startup and after every daemon-reload."""
+    """All annotations of this node, sent at startup, after every daemon-reload, and for a new instance."""
 
     specs: tuple[UnitSpec, ...]
     units: tuple[LocalUnit, ...]
+    """The states that may differ from their last report. A unit that was never reported is inactive."""
     errors: Mapping[UnitName, str] = field(default_factory=dict)
     """An error of ``synodctl verify`` for each unit that must not start here. It may have no spec."""
     started: Mapping[UnitName, Usec] = field(default_factory=dict)

@@ -87,6 +87,10 @@ class InstanceRecovery:
         """Whether an instance that is not down yet will be started again."""
         return unit in self._records and bool(self._records[unit].loss)
 
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        self._records.pop(unit, None)
+
     def reset(self, units: Iterable[UnitName] | None = None) -> None:
         """Forget the failures of these units, or of all, and end their pauses."""
         for unit in list(self._records) if units is None else units:

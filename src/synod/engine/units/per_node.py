@@ -441,6 +441,12 @@ class PerNodeController:
         self._recovering.pop(unit, None)
         self._late_starts.pop(unit, None)
 
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        for table in (self._handled, self._held, self._stopped_revisions, self._started_by_hand):
+            table.pop(unit, None)
+        self.recovery.discard(unit)
+
     def job_dropped(self, unit: UnitName) -> None:
         """Record that PID 1 dropped a start job, which therefore will never reach the gate."""
         self._late_starts.pop(unit, None)

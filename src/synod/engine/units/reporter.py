@@ -209,6 +209,11 @@ class Reporter:
                 self._observe(unit, self._state(unit))
                 self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
+    def discard(self, unit: UnitName) -> None:
+        """Drop what is known of a forgotten template instance."""
+        for table in (self._observed, self._changed, self._omitted, self._stopped):
+            table.pop(unit, None)
+
     def compare_again(self) -> None:
         """Compare the annotations again at the next reconcile(), because the log may have changed."""
         self._compared = None
@@ -223,7 +228,11 @@ class Reporter:
             view.outbox.enqueue(filter(is_mount, view.specs))  # their disks may be reported now
         nodes = change.nodes if change.is_about_nodes else ()
         is_borrowed = view.errors and (nodes or any(unit in view.errors for unit in change.units))
-        if is_own or is_borrowed or view.me in nodes or self._level != view.state.level:
+        # An instance may get a new row before the host has dropped the annotation of the removed one.
+        is_missing = isinstance(command, ReportSpecs) and any(
+            unit in view.specs and view.me not in view.row(unit).reports for unit in change.units
+        )
+        if is_own or is_borrowed or is_missing or view.me in nodes or self._level != view.state.level:
             self.compare_again()
 
     def _report_specs(self) -> None:

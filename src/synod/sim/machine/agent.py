@@ -57,6 +57,7 @@ _FileEffect = (
     | effects.MarkStop
     | effects.UnmarkStop
     | effects.WriteSavedState
+    | effects.RemoveSavedState
     | effects.UpdateLock
     | effects.WriteLease
     | effects.RemoveLease
@@ -535,6 +536,8 @@ class Agent:
                 run.pop(STOP + unit, None)
             case effects.WriteSavedState(unit=unit, saved_state=saved_state):
                 put_saved_state(run, unit, saved_state)
+            case effects.RemoveSavedState(unit=unit):
+                put_saved_state(run, unit, None)
             case effects.UpdateLock(lock=lock):
                 self.machine.locks.update(lock)
             case effects.WriteLease():

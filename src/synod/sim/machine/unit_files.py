@@ -285,11 +285,12 @@ def units_below(run: dict[str, int], folder: str) -> tuple[UnitName, ...]:
     return tuple(UnitName(path.removeprefix(folder)) for path in run if path.startswith(folder))
 
 
-def put_saved_state(run: dict[str, int], unit: UnitName, saved_state: SavedState) -> None:
-    """Write a saved state; a simulated file holds only a number, so the text is part of the name."""
+def put_saved_state(run: dict[str, int], unit: UnitName, saved_state: SavedState | None) -> None:
+    """Write or remove a saved state. A simulated file holds only a number, so the name has the text."""
     for path in [path for path in run if path.startswith(f"{SAVED_STATE}{unit}/")]:
         del run[path]
-    run[f"{SAVED_STATE}{unit}/{format_saved_state(saved_state)}"] = 0
+    if saved_state is not None:
+        run[f"{SAVED_STATE}{unit}/{format_saved_state(saved_state)}"] = 0
 
 
 def saved_states_of(run: dict[str, int]) -> dict[UnitName, SavedState]:
