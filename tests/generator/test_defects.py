@@ -80,7 +80,7 @@ def test_a_defect_in_the_scan_ends_neither_verify_nor_the_agent(
     units = load_units(root)
     monkeypatch.setattr(linter, "scan", failing_for_odd(linter.scan, lambda _: "odd.service"))
     assert [one.code for one in linter.verify(root)] == ["internal"]
-    assert list(linter.errors(units, root, Host())) == ["a.service"]
+    assert list(linter.errors(units, linter.index_of(root)[0], Host())) == ["a.service"]
 
 
 def test_a_defect_about_a_generated_unit_hides_no_other(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,7 +90,9 @@ def test_a_defect_about_a_generated_unit_hides_no_other(root: Path, monkeypatch:
     (output / "other.service").write_text("[X-Synod]\n")
     (output / "synod-units").touch()
     monkeypatch.setattr(files, "load_unit", failing_for_odd(files.load_unit, lambda _, name, __: name))
-    assert list(linter.errors({}, root, Host())) == ["other.service"]
+    assert list(linter.ungated_errors(linter.scan(root), Host(), files.generator_run(root))) == [
+        "other.service"
+    ]
     assert "internal" in {one.code for one in linter.verify(root)}
 
 

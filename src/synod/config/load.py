@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Reads unit files, either by searching below a root or from the paths that systemd reports.
 
-No other module of the package reads unit files. ``unit_syntax`` and ``annotation`` interpret their contents.
+No other module of the package parses unit files. ``unit_syntax`` and ``annotation`` interpret them.
 A file that cannot be read gives a finding, not an exception.
 """
 

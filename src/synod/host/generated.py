@@ -13,7 +13,7 @@ Source: systemd.generator(7), "Output directories"; systemd.unit(5), drop-in pre
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from threading import Lock
@@ -135,22 +135,26 @@ class Generated:
             needs_reload=bool(restored) or any(present.get(unit) != installed[unit] for unit in withdrawn),
         )
 
-    def set_fallbacks(self, grants: Mapping[UnitName, Sequence[str]]) -> FallbackChange:
+    def set_fallbacks(
+        self, grants: Mapping[UnitName, Sequence[str]], among: Collection[UnitName] | None = None
+    ) -> FallbackChange:
         """Write a fallback drop-in in /etc for each of these units, and remove those of other units.
 
         Each unit maps to the units whose grants it needs: itself, or the units that it is a part of.
         A file that cannot be changed does not keep the others from being changed. Each new file is synced to
-        disk; call this in a separate thread.
+        disk; call this in a separate thread. With ``among``, no other unit's file is read or changed.
         """
         with self._writing:
             if self.units() is None and self._paths.member.exists():
                 # The generator has failed, so the existing fallback drop-ins may be the only gates.
                 return FallbackChange(written=(), removed=())
-            return self._set_fallbacks(grants)
+            return self._set_fallbacks(grants, among)
 
-    def _set_fallbacks(self, grants: Mapping[UnitName, Sequence[str]]) -> FallbackChange:
-        have = _drop_ins(self._paths.local_units, FALLBACK)
-        want = {unit: _fallback(grants[unit]) for unit in sorted(grants)}
+    def _set_fallbacks(
+        self, grants: Mapping[UnitName, Sequence[str]], among: Collection[UnitName] | None = None
+    ) -> FallbackChange:
+        have = _drop_ins(self._paths.local_units, FALLBACK, among)
+        want = {unit: _fallback(grants[unit]) for unit in sorted(grants) if among is None or unit in among}
         written, removed, problems = list[UnitName](), list[UnitName](), list[str]()
         for unit in [unit for unit in {**want, **have} if have.get(unit) != want.get(unit)]:
             path = self._drop_in(self._paths.local_units, unit, FALLBACK)
@@ -217,10 +221,12 @@ def _lines(path: Path) -> tuple[str, ...] | None:
     return tuple(line.strip() for line in data.decode(errors="replace").splitlines() if line.strip())
 
 
-def _drop_ins(directory: Path, name: str = DROPIN) -> dict[UnitName, bytes]:
-    """Read the drop-in of this name for every unit in a directory. Empty files are skipped."""
+def _drop_ins(
+    directory: Path, name: str = DROPIN, among: Collection[UnitName] | None = None
+) -> dict[UnitName, bytes]:
+    """Read the drop-in of this name for every unit in a directory, or for some. Empty files are skipped."""
     found = {}
-    for entry in _entries(directory):
+    for entry in _entries(directory) if among is None else [f"{unit}.d" for unit in sorted(among)]:
         unit = entry.removesuffix(".d")
         if unit != entry and is_unit_name(unit) and (data := _read(directory / entry / name)):
             found[UnitName(unit)] = data

@@ -41,8 +41,8 @@ class Generated:
     def parts(self) -> dict[UnitName, tuple[str, ...]]:
         return {}
 
-    def set_fallbacks(self, _: object) -> SimpleNamespace:
-        return SimpleNamespace(removed=False, problems=())
+    def set_fallbacks(self, *_: object) -> SimpleNamespace:
+        return SimpleNamespace(removed=(), problems=())
 
 
 class Bus:
@@ -112,7 +112,7 @@ async def test_only_drop_ins_that_had_a_copy_are_reported_as_restored() -> None:
     )
     generated.home = home
     home.jobs.read = read  # type: ignore[method-assign]
-    await home._read_all()
+    await home._read_changes()
     restored, ungated = texts
     assert "left web.service without a gate; the last good drop-ins were restored" in restored
     assert "left new.service without a gate; there are no saved drop-ins" in ungated
@@ -128,6 +128,6 @@ async def test_the_units_are_reported_although_no_drop_in_can_be_written() -> No
     texts, events = list[str](), list[Event]()
     journal = SimpleNamespace(send=lambda text, **_: texts.append(text))
     monitor = unit_monitor.UnitMonitor(Bus(), Full(), None, journal, events.append, {})
-    await monitor._read_all()
+    await monitor._read_changes()
     assert [type(event) for event in events] == [SpecsLoaded]
     assert texts == ["Cannot update the drop-ins, retrying: No space left on device"]

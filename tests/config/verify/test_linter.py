@@ -7,10 +7,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from synod.config.dropins import scan
 from synod.config.finding import CODES
 from synod.config.specifiers import Host
-from synod.config.verify.files import is_section_typo
-from synod.config.verify.linter import errors, has_errors, verify
+from synod.config.verify.files import generator_run, is_section_typo
+from synod.config.verify.linter import errors, has_errors, ungated_errors, verify
 from tests.config.units import load_units
 
 ETC = "etc/systemd/system"
@@ -504,7 +505,7 @@ def test_the_agent_finds_the_errors_of_verify_in_the_annotated_units_alone(tmp_p
     put(tmp_path, **BROKEN[code][0])
     units = {name: unit for name, unit in load_units(tmp_path).items() if unit.annotation is not None}
     wanted = {one.unit for one in verify(tmp_path) if has_errors([one]) and one.unit in units}
-    assert {unit for unit in errors(units, tmp_path, Host()) if unit in units} == wanted
+    assert {unit for unit in errors(units, scan(tmp_path), Host()) if unit in units} == wanted
 
 
 def test_a_section_that_another_generator_wrote(tmp_path):
@@ -516,4 +517,4 @@ def test_a_section_that_another_generator_wrote(tmp_path):
     assert found(tmp_path) == [], "the machine is no member"
     (output / "synod-units").write_text("b.service\n")
     assert [entry[:2] for entry in found(tmp_path)] == [("not-gated", "a.service")]
-    assert list(errors({}, tmp_path, Host())) == ["a.service"]
+    assert list(ungated_errors(scan(tmp_path), Host(), generator_run(tmp_path))) == ["a.service"]

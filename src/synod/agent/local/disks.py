@@ -44,11 +44,11 @@ class DiskService:
         parts: Mapping[UnitName, tuple[str, ...]],
     ) -> None:
         """Replace this node's annotations and its mounts. ``parts`` has the form of Generated.parts()."""
-        had_mounts, self._mounts, by_name = bool(self.watched), mounts, {spec.unit: spec for spec in specs}
+        before, self._mounts, by_name = self.watched, mounts, {spec.unit: spec for spec in specs}
         pairs = ((unit, UnitName(owner)) for unit in mounts for owner in parts.get(unit) or (unit,))
         self._owners = {unit: owner for unit, owner in pairs if owner in by_name}
         self.watched = [_watched(unit, by_name[owner], mounts[unit]) for unit, owner in self._owners.items()]
-        if self.watched or had_mounts:
+        if self.watched != before or (self.watched and self._silent_sec >= SILENCE_SEC):
             spawn(self._inform())
         if self.watched and not self._is_counting:
             self._is_counting, self._silent_sec = True, 0

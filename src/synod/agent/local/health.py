@@ -30,8 +30,9 @@ class HealthChecks:
 
     def load(self, specs: Iterable[UnitSpec]) -> None:
         """Replace this node's annotations."""
+        known = self._units
         self._units = {spec.unit: None for spec in specs if spec.health_check and spec.has_checks_on}
-        for unit in self._units:
+        for unit in [unit for unit in self._units if unit not in known]:
             self.reconcile(unit)
 
     def reconcile(self, unit: UnitName) -> None:

@@ -7,7 +7,7 @@ result is ``unknown``. Both come with the unit's current state, and neither is r
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Container
+from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import replace
 from typing import Final, TypeVar
 
@@ -36,7 +36,7 @@ from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations, timeout
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
-from synod.host.systemd.unitstate import UnitState, brief_state, may_kill
+from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, may_kill
 from synod.host.systemd.watches import RETRY_SEC
 from synod.loop.tasks import spawn
 from synod.model.stop_origin import StopOrigin
@@ -360,10 +360,10 @@ class JobRunner:
             await asyncio.sleep(RECHECK_SEC)
         return seen
 
-    async def adopt_oneshots(self, units: Container[UnitName]) -> None:
-        """Create the records that active units or any parts lack. Raises the errors of Bus.call()."""
+    async def adopt_oneshots(self, rows: Iterable[ListedUnit], units: Container[UnitName]) -> None:
+        """Create the records that the listed ``units`` or parts lack. Raises the errors of Bus.call()."""
         recorded = in_use.units()
-        for row in await self._manager.list_units(["*.service"]):
+        for row in rows:
             is_due = row.sub_state == "exited" and (row.unit in units or self.parts.owners(row.unit))
             if (
                 not is_due
@@ -375,12 +375,12 @@ class JobRunner:
                 with contextlib.suppress(OSError):
                     in_use.override(row.unit)  # its stop has succeeded since the first read
 
-    async def review_records(self) -> list[UnitName]:
-        """List the units with an in-use record, after a daemon-reload. Raises the errors of Bus.call()."""
-        for unit in in_use.units():
+    async def review_records(self, is_due: Callable[[UnitName], bool]) -> list[UnitName]:
+        """List the due units with an in-use record, and drop orphans. Raises the errors of Bus.call()."""
+        for unit in filter(is_due, in_use.units()):
             if in_use.is_oneshot_record(unit):
                 in_use.forget_orphan(await self._manager.unit_state(unit))
-        return in_use.units()
+        return list(filter(is_due, in_use.units()))
 
     async def stopping_since(self, unit: UnitName) -> Usec | None:
         """Return when a unit last left the active state, or None. Retry until PID 1 answers."""

@@ -3,15 +3,17 @@
 
 Annotations are read from the files that PID 1 has loaded (FragmentPath and DropInPaths), not from whatever
 is on disk: an annotation is not in force before the generator has gated its unit.
+
+The work follows what has changed. After a daemon-reload, unit_reader.py finds the units whose files differ,
+and a single list of PID 1's units shows whose states differ. A new template instance needs neither.
 """
 
 import asyncio
 import contextlib
 import logging
 import os
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import replace
-from pathlib import Path
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from synod.agent.local.activation import ActivationFilter
@@ -21,17 +23,19 @@ from synod.agent.local.disks import DiskService
 from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.linter import lint
+from synod.agent.local.unit_reader import UnitReader
 from synod.base.errors import IndefiniteError, StorageError, SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.config.dropins import scan
-from synod.config.load import LoadedUnit, host_below, parse_unit
-from synod.config.mounts import mount_settings
-from synod.config.specifiers import Host
-from synod.config.verify.linter import errors as find_errors
+from synod.config.finding import Finding
+from synod.config.load import LoadedUnit
+from synod.config.mounts import MountSettings, mount_settings
+from synod.config.unit_tree import UnitTree
+from synod.config.verify.incremental import changed_units
 from synod.config.verify.ocf import missing_agents
-from synod.early.unit_names import split_name, template_of
+from synod.early.unit_names import template_of
 from synod.engine.protocol.events import (
     BootOver,
     Event,
@@ -41,14 +45,16 @@ from synod.engine.protocol.events import (
     ShutdownBegun,
     SpecsLoaded,
 )
+from synod.host import in_use
 from synod.host.generated import Check, FallbackChange, Generated
 from synod.host.journal import Journal, Priority
+from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.activation import Activation
 from synod.host.systemd.bus import Bus, NotDeliveredError
 from synod.host.systemd.jobs import JobResult
 from synod.host.systemd.manager import Manager
-from synod.host.systemd.unitstate import UnitState
+from synod.host.systemd.unitstate import ListedUnit, UnitState
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
     DOWN_STATES,
@@ -72,19 +78,23 @@ LINT_SEC: Final = 10.0
 
 It computes for a second or more, and its nice value does not count against other services. A reload is
 usually followed by further reloads and by starts, which need that time. Errors are logged at once.
+It runs only if a unit file has changed, and then for all units, because most of its time is its start.
 """
+PATTERNS_MAX: Final = 20
+"""For more units than this, all units are listed: PID 1 compares each of its units with each pattern."""
 ERROR_CHARACTERS_MAX: Final = 500
 """How much of an error goes into the log. The text of a cycle names all of its units."""
 MENTION_ROUNDS_MAX: Final = 8
 """The maximum depth to which template instances name further instances. The chain could be endless."""
 WRITE_RETRY_SEC: Final = 10.0
-"""The interval between attempts to write drop-ins to a full file system. Each reads all annotations."""
+"""The interval between attempts to write drop-ins to a full file system."""
 JOBS_SEC: Final = 0.5
 """The interval at which PID 1's jobs are listed during a shutdown."""
 
 _UNCHECKED: Final = Check(has_run=False, restored=(), ungated=(), needs_reload=False)
 _UNCHANGED: Final = FallbackChange(written=(), removed=())
 
+Listing = Mapping[UnitName, ListedUnit]
 _ReadT = TypeVar("_ReadT")
 _logger = logging.getLogger(__name__)
 
@@ -111,16 +121,34 @@ class UnitMonitor:
         self._gate_files = gate_files
         self._journal = journal
         self._feed = feed
-        self._defaults = defaults
-        """The defaults from synod.conf(5) for keys that an annotation does not set."""
+        self._root = Paths.from_environment().root
+        self._new_reader = partial(UnitReader, self.manager, self._root, defaults)
+        self._reader = self._new_reader()
         self._watched: dict[UnitName, None] = {}
+        self._unread: set[UnitName] = set()
+        """The new and the changed units. The next SpecsLoaded has the states of those that are loaded."""
+        self._differing: list[UnitName] = []
+        """The units whose states may have changed without a signal."""
         self._tracked_units: tuple[UnitName, ...] = ()
+        self._gated: list[UnitName] = []
+        """The units that the generator has gated by their own names."""
+        self._parts: Mapping[UnitName, tuple[str, ...]] = {}
         self._mentioned: dict[UnitName, None] = {}
-        """Template instances that a client, the log or a spec has named. PID 1 may not have loaded them."""
-        self._reported: frozenset[UnitName] | None = None
-        """The units whose annotations the engine has received; None before the first read."""
-        self._contents: dict[UnitName, int] = {}
-        """A hash of the files of each of those units."""
+        """Template instances that a client, the log, a spec or PID 1 has named."""
+        self._logged: set[UnitName] = set()
+        """The template instances that have a row in the log."""
+        self._forgotten: set[UnitName] = set()
+        """Those that have lost their row, until the engine has been told."""
+        self._reported: Mapping[UnitName, LoadedUnit] | None = None
+        """The annotations that the engine has received; None before the first read."""
+        self._missing_agents: dict[UnitName, Finding] = {}
+        self._mounts: dict[UnitName, MountSettings | None] = {}
+        self._reported_tree = self._linted_tree = b""
+        """``UnitTree.digest`` at the last SpecsLoaded, and at the last ``synodctl verify``."""
+        self._newest_tree = self._reader.tree
+        self._reloads, self._reloads_read = 1, 0
+        """How often the files may have changed, and how many of those times the engine has been told of."""
+        self._must_start_afresh = False
         self._is_about_to_watch = False
         """Whether annotations are being read. The set of watched units is updated afterwards."""
         self._reading = asyncio.Lock()
@@ -166,37 +194,75 @@ class UnitMonitor:
         return self._is_stopping.is_set()
 
     def reread(self) -> None:
-        """Schedule another read of the annotations."""
+        """Schedule a read of all annotations and all states, whether or not they have changed."""
+        self._must_start_afresh = True
+        self._note_reload()
+
+    def _note_reload(self) -> None:
+        self._reloads += 1
         self._reread.set()
 
     async def reload(self) -> None:
         """Run a daemon-reload, and pass the new annotations to the engine. Raises SynodError."""
         await self.manager.daemon_reload()
-        await self._read_all()
+        self._reloads += 1
+        await self._read_changes()
 
-    def mention(self, units: Iterable[UnitName]) -> None:
-        """Record the template instances among the log's units. Their template may be annotated here."""
-        new = [unit for unit in units if split_name(unit).instance and unit not in self._mentioned]
-        self._mentioned |= dict.fromkeys(new)
-        if new:
+    def set_logged(self, units: Iterable[UnitName], requested: Collection[UnitName]) -> None:
+        """Record the log's units. The template of an instance among them may be annotated here.
+
+        An instance that has lost its row is forgotten, unless a request for it is waiting.
+        """
+        before, self._logged = self._logged, set(filter(template_of, units))
+        self._mentioned |= dict.fromkeys(sorted(self._logged - before))
+        for unit in (before - self._logged).difference(requested):
+            self._mentioned.pop(unit, None)
+            self._forgotten.add(unit)
+        if before != self._logged:
             self._reread.set()
+
+    async def unnamed(self, instances: Collection[UnitName], *, is_thorough: bool = False) -> set[UnitName]:
+        """Return those of the template instances that no file names, and that PID 1 has no use for.
+
+        PID 1 keeps a unit loaded while it runs, has failed or has a job, or another such unit refers to it.
+        The hold of a unit that has ended by itself is such a unit, and does not count.
+
+        With ``is_thorough``, files count that no reload has followed, and those holds are stopped to see
+        whether PID 1 has another reason. Raises the errors of Bus.call().
+        """
+        if is_thorough:
+            self._newest_tree = await asyncio.to_thread(lambda: UnitTree(scan(self._root)))
+        found = {unit for unit in instances if not self._newest_tree.names(unit)}
+        if not found:
+            return found
+        found.difference_update(self._tracked_units, in_use.units())
+        listed = await self._list({*found, *map(hold_of, found)})
+        ended = (unit for unit, row in listed.items() if row.active_state == "inactive" and not row.job_id)
+        held = [unit for unit in ended if hold_of(unit) in listed and listed[hold_of(unit)].is_running]
+        if not is_thorough:
+            return found.difference(listed).union(held)
+        # With the job mode "fail", the stop does not replace the job of a new start.
+        await _read_each(held, lambda unit: self.manager.stop_unit(hold_of(unit), "fail"))
+        return found.difference(await self._list(found) if held else listed)
 
     async def know(self, unit: UnitName) -> None:
         """Pass a new annotation to the engine, before the engine decides about a request for its unit.
 
         A start may directly follow the daemon-reload that annotates the unit, or name a new instance.
         """
-        is_new_instance = bool(split_name(unit).instance) and unit not in self._mentioned
-        if is_new_instance:
+        template = template_of(unit)
+        if template is not None and unit not in self._mentioned:
             self._mentioned[unit] = None
         elif self._reported is None or unit in self._reported:
             return
-        gated = self._generated.units() or ()
-        if unit not in gated and not (split_name(unit).instance and template_of(unit) in gated):
-            return
+        if template not in self.templates:
+            gated = self._generated.units() or ()
+            if unit not in gated and template not in gated:
+                return
         try:
             async with asyncio.timeout(KNOW_SEC), self._reading:
                 if unit not in (self._reported or ()):
+                    self._reloads += template not in self.templates  # its signal may still be on the way
                     await self._read_in_turn()
         except (TimeoutError, SynodError) as error:
             _logger.warning("Cannot read the annotation of '%s': %s", unit, error)
@@ -211,8 +277,8 @@ class UnitMonitor:
     # Signals from PID 1
 
     def on_connected(self) -> None:
-        """Read everything again, because signals may have been missed."""
-        self._reread.set()
+        """Look for changes, because the signal of a reload may have been missed."""
+        self._note_reload()
         self._device_waits.review()
 
     def on_disconnected(self) -> None:
@@ -242,7 +308,7 @@ class UnitMonitor:
     def on_reloading(self, is_reloading: bool) -> None:
         """Read the annotations when a reload has ended."""
         if not is_reloading:
-            self._reread.set()
+            self._note_reload()
 
     def on_boot_over(self) -> None:
         """Record the end of the boot, after which gates wait for the cluster."""
@@ -269,7 +335,7 @@ class UnitMonitor:
         while True:
             self._reread.clear()
             try:
-                await self._read_all()
+                await self._read_changes()
             except SynodError as error:
                 _logger.warning("Cannot read the annotations, retrying: %s", error)
                 await asyncio.sleep(1)
@@ -279,12 +345,72 @@ class UnitMonitor:
                 await self._reread.wait()
                 linting.cancel()
 
-    async def _read_all(self) -> None:
+    async def _read_changes(self) -> None:
         async with self._reading:
             await self._read_in_turn()
 
     async def _read_in_turn(self) -> None:
+        """Feed SpecsLoaded. A read may be canceled, so changes count from the last such event."""
         self._is_about_to_watch = True
+        if self._must_start_afresh:
+            self._reader, self._must_start_afresh = self._new_reader(), False
+            self._reported_tree = self._linted_tree = b""
+            self._unread.update(self._watched)
+        self._reloads += self._reader.has_other_names()
+        reloads, forgotten, reported = self._reloads, set(self._forgotten), self._reported or {}
+        listing, check = await self._rescan() if reloads != self._reloads_read else (None, _UNCHECKED)
+        self._mentioned |= dict.fromkeys(await self._list(forgotten))  # a job has come in between
+        reader, parts = self._reader, self._parts
+        units, mounts = await self._load(listing)
+        changed = set(changed_units(reported, units))
+        specs = [spec for unit in units.values() if (spec := _spec_of(unit)) is not None]
+        errors = await reader.errors(units)
+        self._complain((str(found), unit) for unit, found in errors.items())
+        # A unit that the generator could not gate gets its only start condition from the fallback drop-in.
+        ungated = [unit for unit in errors if unit not in units]
+        unusable = [name for name, unit in units.items() if _spec_of(unit) is None]
+        exclusive = [*(spec.unit for spec in specs if spec.is_placed), *ungated, *unusable]
+        grants = {**parts, **{unit: (unit,) for unit in exclusive}}
+        fallbacks = await self._set_fallbacks(grants, changed | forgotten if listing is None else None)
+        has_lost_fallback = not forgotten.issuperset(fallbacks.removed)  # PID 1 has not loaded the forgotten
+        if check.needs_reload or has_lost_fallback or any(unit in fallbacks.written for unit in ungated):
+            await self.manager.daemon_reload()
+        self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
+        self.jobs.batch_units = {name for name, unit in units.items() if unit.is_batch}
+        self._watch(specs)
+        self._unread |= changed
+        states, started = await self._read_units(units, listing, exclusive)
+        if self._must_start_afresh:  # a new engine must get all states in its first event
+            await self._read_in_turn()
+            return
+        fresh = {name: units[name] for name in sorted(changed) if name in units}
+        missing = {name: one for name, one in self._missing_agents.items() if name not in changed}
+        self._missing_agents = missing | missing_agents(fresh.values())
+        errors = self._missing_agents | errors  # not logged: the resource may have been removed
+        edited = (
+            name for name, one in fresh.items() if _settings(reported.get(name, one)) != _settings(one)
+        )
+        self._reported, self._reported_tree, self._reloads_read = units, reader.tree.digest, reloads
+        self._unread, self._differing = set(), []
+        self._forgotten -= forgotten
+        self._feed(
+            SpecsLoaded(
+                specs=tuple(specs),
+                units=states,
+                errors={unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()},
+                started=started,
+                triggers=self._triggers(units),
+                edited=tuple(edited),
+            )
+        )
+        self._health_checks.load(specs)
+        self.disks.load(specs, self._mount_settings(mounts, has_new_files=listing is not None), parts)
+
+    async def _rescan(self) -> tuple[Listing, Check]:
+        """Look at the generator's output and the unit directories. Also return PID 1's units."""
+        # First, because PID 1 answers only when a further reload has ended, and its generators with it.
+        listing = {row.unit: row for row in await self.manager.list_units(["*"])}
+        self._differing = self.manager.differing(listing)
         check = await self._write(self._generated.check, _UNCHECKED)
         self._complain((text, None) for text in self._generated.problems())
         for names, result in (
@@ -294,60 +420,82 @@ class UnitMonitor:
             if names:
                 text = f"The generator left {', '.join(names)} without a gate; {result}."
                 self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
-        index = await asyncio.to_thread(scan, Path("/"))
-        self.aliases = {name: index.resolve(name) for name in sorted(index.aliases)}
-        host = replace(host_below(Path("/")), defaults=self._defaults, resolve=index.cluster_name)
-        units, parts = await self._load_all(host), self._generated.parts()
-        specs = [spec for unit in units.values() if (spec := _spec_of(unit)) is not None]
-        errors = await asyncio.to_thread(find_errors, units, Path("/"), host)
-        self._complain((str(found), unit) for unit, found in errors.items())
-        # A unit that the generator could not gate gets its only start condition from the fallback drop-in.
-        ungated = [unit for unit in errors if unit not in units]
-        unusable = [name for name, unit in units.items() if _spec_of(unit) is None]
-        exclusive = [*(spec.unit for spec in specs if spec.is_placed), *ungated, *unusable]
-        grants = {**parts, **{unit: (unit,) for unit in exclusive}}
+        await self._reader.rescan(_load_states(listing))
+        tree = self._newest_tree = self._reader.tree
+        self.aliases = {name: tree.index.resolve(name) for name in sorted(tree.index.aliases)}
+        gated = self._generated.units()
+        if gated is None:  # the generator has failed, or is running again
+            gated = self._generated.saved_units()
+        self.templates = [name for name in gated if "@." in name]
+        # The generator also lists the instances whose only file is the fallback drop-in.
+        plain = {one for one in gated if template_of(one) in self.templates and not tree.has_own_file(one)}
+        self._gated = [name for name in gated if "@." not in name and name not in plain]
+        self._mentioned |= dict.fromkeys(filter(tree.has_fallback, sorted(plain - self._forgotten)))
+        self._mentioned |= {unit: None for unit in listing if template_of(unit) in self.templates}
+        if (parts := self._generated.parts()) != self._parts:
+            self._unread.update(self._watched)  # the state of a unit includes those of its parts
+        self._parts = parts
+        return listing, check
+
+    async def _load(
+        self, listing: Listing | None
+    ) -> tuple[dict[UnitName, LoadedUnit], dict[UnitName, LoadedUnit]]:
+        """Return the annotated units, with the instances that they name, and the mounts to be watched."""
+        reader, names = self._reader, list[UnitName]()
+        load_states = None if listing is None else _load_states(listing)
+
+        async def read(name: UnitName) -> None:
+            await reader.read(name, load_states)
+            if (unit := reader.get(name)) is not None and unit.annotation is not None:
+                self._mention_named([unit])
+                self._complain((str(one), one.unit) for one in (*unit.findings, *unit.annotation.findings))
+
+        if self._forgotten:  # an annotation may have named one of them since the last report
+            self._mention_named(
+                one for name, one in (self._reported or {}).items() if name not in self._forgotten
+            )
+        for _ in range(MENTION_ROUNDS_MAX):
+            instances = (unit for unit in self._mentioned if template_of(unit) in self.templates)
+            names = sorted({*self._gated, *instances})
+            if not (new := [unit for unit in names if unit not in reader]):
+                break
+            await _read_each(new, read)
+        loaded = filter(None, map(reader.get, names))
+        units = {unit.name: unit for unit in loaded if unit.annotation is not None}
+        mounts = [*filter(may_have_disk, units), *watched_mounts(self._parts, units)]
+        await _read_each([unit for unit in mounts if unit not in reader], read)
+        reader.keep_only({*names, *mounts})
+        return units, {unit.name: unit for unit in filter(None, map(reader.get, mounts))}
+
+    def _mention_named(self, units: Iterable[LoadedUnit]) -> None:
+        named = (name for spec in map(_spec_of, units) if spec is not None for name in spec.named)
+        self._mentioned |= dict.fromkeys(filter(template_of, named))
+
+    def _triggers(self, units: Mapping[UnitName, LoadedUnit]) -> dict[UnitName, tuple[UnitName, ...]]:
+        triggers: dict[UnitName, tuple[UnitName, ...]] = {}
+        for name, unit in units.items():
+            if activated := unit.activated(self._reader.host):
+                target = UnitName(self._reader.tree.index.resolve(activated))
+                triggers[target] = (*triggers.get(target, ()), name)
+        return triggers
+
+    def _mount_settings(
+        self, mounts: Mapping[UnitName, LoadedUnit], *, has_new_files: bool
+    ) -> dict[UnitName, MountSettings]:
+        if has_new_files or mounts.keys() != self._mounts.keys():
+            index, host = self._reader.tree.index, self._reader.host
+            self._mounts = {name: mount_settings(unit, index, host) for name, unit in mounts.items()}
+        return {name: one for name, one in self._mounts.items() if one is not None}
+
+    async def _set_fallbacks(
+        self, grants: Mapping[UnitName, Sequence[str]], among: Collection[UnitName] | None
+    ) -> FallbackChange:
         # For 1,000 new units the writes take seconds. In the loop, they would let the lease expire.
-        fallbacks = await self._write(lambda: self._generated.set_fallbacks(grants), _UNCHANGED)
+        fallbacks = await self._write(lambda: self._generated.set_fallbacks(grants, among), _UNCHANGED)
         self._complain((f"Cannot update a fallback drop-in: {text}", None) for text in fallbacks.problems)
         if fallbacks.problems:
             self._retry_later()
-        if check.needs_reload or fallbacks.removed or any(unit in fallbacks.written for unit in ungated):
-            await self.manager.daemon_reload()
-        self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
-        self.jobs.batch_units = {name for name, unit in units.items() if unit.is_batch}
-        self._watch(specs)
-        await self.jobs.adopt_oneshots(
-            {name for name, one in units.items() if one.value("Service", "ExecStopPost")}
-        )
-        errors = missing_agents(units.values()) | errors  # not logged: the resource may have been removed
-        texts = {unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()}
-        started = await self._read_starts([*exclusive, *self._tracked_units])
-        triggers: dict[UnitName, tuple[UnitName, ...]] = {}
-        for name, unit in units.items():
-            if activated := unit.activated(host):
-                target = UnitName(index.resolve(activated))
-                triggers[target] = (*triggers.get(target, ()), name)
-        states, before = await self._read_units(), self._contents
-        self._contents = {name: _content_hash(unit) for name, unit in units.items()}
-        edited = tuple(name for name, now in self._contents.items() if before.get(name, now) != now)
-        self._feed(
-            SpecsLoaded(
-                specs=tuple(specs),
-                units=states,
-                errors=texts,
-                started=started,
-                triggers=triggers,
-                edited=edited,
-            )
-        )
-        self._reported = frozenset(units)
-        self._health_checks.load(specs)
-        mounts = {name: unit for name, unit in units.items() if may_have_disk(name)}
-        for part in watched_mounts(parts, units):
-            if files := [Path(path) for path in await self.manager.unit_files(part)]:
-                mounts[part] = parse_unit(files[0], files[1:], unit=part, host=host)
-        settings = {name: mount_settings(unit, index, host) for name, unit in mounts.items()}
-        self.disks.load(specs, {name: one for name, one in settings.items() if one is not None}, parts)
+        return fallbacks
 
     async def _write(self, change: Callable[[], _ReadT], instead: _ReadT) -> _ReadT:
         """Change drop-ins in a thread. If that fails, retry later: the engine needs the units meanwhile."""
@@ -361,48 +509,13 @@ class UnitMonitor:
     def _retry_later(self) -> None:
         if self._retry is not None:
             self._retry.cancel()
-        self._retry = asyncio.get_running_loop().call_later(WRITE_RETRY_SEC, self._reread.set)
-
-    async def _load_all(self, host: Host) -> dict[UnitName, LoadedUnit]:
-        """Read all annotations, including those of the template instances that they name."""
-        found: dict[UnitName, LoadedUnit | None] = {}
-        loaded = {row.unit for row in await self.manager.list_units(["*"]) if row.load_state == "loaded"}
-        for _ in range(MENTION_ROUNDS_MAX):
-            new = [unit for unit in await self._annotated() if unit not in found]
-            read = await _read_each(new, lambda unit: self._load(unit, host, is_loaded=unit in loaded))
-            found |= zip(new, read, strict=True)
-            named = (name for spec in map(_spec_of, read) if spec is not None for name in spec.named)
-            self._mentioned |= dict.fromkeys(name for name in named if split_name(name).instance)
-            if not new:
-                break
-        return {name: unit for name, unit in found.items() if unit is not None}
-
-    async def _annotated(self) -> list[UnitName]:
-        """List the units that the generator gated; for a template, its loaded or mentioned instances."""
-        names = self._generated.units()
-        if names is None:  # the generator has failed, or is running again
-            names = self._generated.saved_units()
-        self.templates = templates = [name for name in names if "@." in name]
-        patterns = [name.replace("@.", "@*.") for name in templates]
-        loaded = [row.unit for row in await self.manager.list_units(patterns)] if patterns else []
-        mentioned = [unit for unit in self._mentioned if template_of(unit) in templates]
-        return list(dict.fromkeys([*(name for name in names if "@." not in name), *loaded, *mentioned]))
-
-    async def _load(self, unit: UnitName, host: Host, *, is_loaded: bool) -> LoadedUnit | None:
-        read = self.manager.loaded_files if is_loaded else self.manager.unit_files
-        files = [Path(path) for path in await read(unit)]
-        if not files:
-            return None
-        loaded = parse_unit(files[0], files[1:], unit=unit, host=host)
-        if loaded.annotation is None:
-            return None
-        findings = (*loaded.findings, *loaded.annotation.findings)
-        self._complain((str(finding), finding.unit) for finding in findings)
-        return loaded
+        self._retry = asyncio.get_running_loop().call_later(WRITE_RETRY_SEC, self._note_reload)
 
     async def _lint(self) -> None:
-        await asyncio.sleep(LINT_SEC)
-        self._complain((str(finding), finding.unit) for finding in await lint())
+        if (digest := self._reported_tree) != self._linted_tree:
+            await asyncio.sleep(LINT_SEC)
+            self._complain((str(finding), finding.unit) for finding in await lint())
+            self._linted_tree = digest
 
     def _complain(self, problems: Iterable[tuple[str, str | None]]) -> None:
         """Log each problem once, not at every reload."""
@@ -437,29 +550,63 @@ class UnitMonitor:
             self.manager.unwatch(unit)
         for unit in [unit for unit in wanted if unit not in self._watched]:
             self.manager.watch(unit)
+            self._unread.add(unit)
         self._watched = wanted
 
-    async def _read_starts(self, units: list[UnitName]) -> dict[UnitName, Usec]:
+    async def _list(self, units: Collection[UnitName]) -> Listing:
+        """Return those of the units that PID 1 has loaded, without loading any."""
+        rows = (
+            await self.manager.list_units(sorted(units) if len(units) <= PATTERNS_MAX else ["*"])
+            if units
+            else ()
+        )
+        return {row.unit: row for row in rows if row.unit in units}
+
+    async def _read_units(
+        self, units: Mapping[UnitName, LoadedUnit], listing: Listing | None, exclusive: list[UnitName]
+    ) -> tuple[tuple[LocalUnit, ...], dict[UnitName, Usec]]:
+        """Return ``SpecsLoaded.units`` and ``started``. ``listing`` is from after the reload, if any."""
+        # A reload may have changed any unannotated unit, such as a part.
+        has_new_files, parts, unread = (
+            self._reader.tree.digest != self._reported_tree,
+            self.jobs.parts,
+            self._unread,
+        )
+
+        def is_changed(unit: UnitName) -> bool:
+            return unit in unread or (has_new_files and unit not in units)
+
+        def is_record_due(unit: UnitName) -> bool:
+            is_up = listing is None or (unit in listing and listing[unit].is_running)
+            return is_changed(unit) or not is_up
+
+        # List them again, because a unit may have started before it was watched.
+        listed = await self._list(unread)
+        rows = [row for row in {**(listing or {}), **listed}.values() if row.sub_state == "exited"]
+        due = [row for row in rows if is_changed(row.unit)]
+        with_teardown = {
+            row.unit for row in due if row.unit in units and units[row.unit].value("Service", "ExecStopPost")
+        }
+        await self.jobs.adopt_oneshots(due, with_teardown)
+        started = await self._read_starts(listed, {*exclusive, *self._tracked_units})
+        # A unit that is not listed is inactive. But a grant ends only when its unit was seen to be down, a
+        # part may run while its owner is not loaded, and PID 1 may unload a unit whose stop is not proved.
+        names = [*listed, *unread.intersection(self._tracked_units), *filter(parts.may_have, unread)]
+        names += await self.jobs.review_records(is_record_due)
+        names += [name for unit in self._differing for name in (unit, *parts.owners(unit))]
+        read = await _read_each(sorted(self._watched.keys() & names), self.jobs.read)
+        # A change after a unit's read was already reported. Use that state, because the read is older.
+        return tuple(map(self.jobs.latest, read)), started
+
+    async def _read_starts(self, listed: Listing, units: set[UnitName]) -> dict[UnitName, Usec]:
         """Return ``SpecsLoaded.started``. Units with a grant file are skipped, because each costs a call."""
-        wanted = set(units).difference(self._reported or ())
-        rows = await self.manager.list_units(["*"]) if wanted else ()
-        names = [row.unit for row in rows if row.unit in wanted and row.active_state not in DOWN_STATES]
+        wanted = units.difference(self._reported or ())
+        names = [
+            row.unit for row in listed.values() if row.unit in wanted and row.active_state not in DOWN_STATES
+        ]
         names = sorted(set(names).difference(self._gate_files.grants())) if names else []
         times = await _read_each(names, self.manager.inactive_exit)
         return {unit: at for unit, at in zip(names, map(from_monotonic, times), strict=True) if at}
-
-    async def _read_units(self) -> tuple[LocalUnit, ...]:
-        """Read every watched unit that PID 1 has loaded; the others are inactive."""
-        listed = [row.unit for row in await self.manager.list_units(["*"]) if row.unit in self._watched]
-        # Also read tracked units that are not listed: a grant ends only when its unit was seen to be down.
-        # A part may run while its owner is not loaded.
-        owners = filter(self.jobs.parts.may_have, self._watched)
-        # PID 1 may have unloaded a unit whose stop is not proved.
-        recorded = [unit for unit in await self.jobs.review_records() if unit in self._watched]
-        names = dict.fromkeys([*listed, *self._tracked_units, *owners, *recorded])
-        read = await _read_each(list(names), self.jobs.read)
-        # A change after a unit's read was already reported. Use that state, because the read is older.
-        return tuple(map(self.jobs.latest, read))
 
 
 async def _read_each(units: list[UnitName], read: Callable[[UnitName], Awaitable[_ReadT]]) -> list[_ReadT]:
@@ -469,8 +616,12 @@ async def _read_each(units: list[UnitName], read: Callable[[UnitName], Awaitable
     return found
 
 
-def _content_hash(unit: LoadedUnit) -> int:
-    return hash(tuple((one.section, one.key, one.value) for file in unit.files for one in file.assignments))
+def _load_states(listing: Listing) -> dict[UnitName, str]:
+    return {unit: row.load_state for unit, row in listing.items()}
+
+
+def _settings(unit: LoadedUnit) -> list[tuple[str, str, str]]:
+    return [(one.section, one.key, one.value) for file in unit.files for one in file.assignments]
 
 
 def _spec_of(unit: LoadedUnit | None) -> UnitSpec | None:

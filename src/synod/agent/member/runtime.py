@@ -22,6 +22,7 @@ from synod.agent.member.discovery import Discovery
 from synod.agent.member.enrollment import JoinAuthorizer, choose_issuers
 from synod.agent.member.executor import Clients, Executor
 from synod.agent.member.gossip import GOSSIP_KIND, GossipService, facts_of_host
+from synod.agent.member.instances import InstanceReporter
 from synod.agent.member.key_service import KeyService
 from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.link_prober import LinkProber
@@ -217,6 +218,7 @@ class RunningMember:
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
         self._tasks += [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
         self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
+        self._tasks.append(spawn(InstanceReporter(self.node.view, self._unit_monitor, self.ask).run()))
         self._tasks += [spawn(self.keys.run(gossip.publish)), spawn(self._prober.run())]
 
     def _count_links(self) -> None:
@@ -265,10 +267,9 @@ class RunningMember:
         self.keys.notice()
         if self.node.view.is_registered:
             self._registered.set()
-        rows = self.node.state.rows
-        if len(rows) != self._rows_seen:  # rows are never removed
-            self._rows_seen = len(rows)
-            self._unit_monitor.mention(rows)
+        if self.node.view.row_changes != self._rows_seen:
+            self._rows_seen = self.node.view.row_changes
+            self._unit_monitor.set_logged(self.node.state.rows, self.node.requested_units)
 
     @property
     def is_working(self) -> bool:

@@ -56,7 +56,7 @@ class UnitNames:
         view, state, monitor = self._view, self._view.state, self._unit_monitor
         own = (view.is_current, view.are_units_read, view.specs, monitor.aliases, monitor.templates)
         # This is cheap after most events, because tuple comparison checks the items' identity first.
-        before, self._inputs = self._inputs, (*own, state.files.names, len(state.rows), len(state.nodes))
+        before, self._inputs = self._inputs, (*own, state.files.names, view.row_changes, len(state.nodes))
         if before != self._inputs:
             self._changed.set()
 

@@ -68,6 +68,14 @@ def order(units: Mapping[UnitName, LoadedUnit], host: Host) -> list[Edge]:
     return list(found.values())
 
 
+def ordered_with(unit: LoadedUnit, host: Host) -> list[str]:
+    """List the names that order() may relate to an annotated unit because of its files or its type."""
+    kind, keys = split_name(unit.name).suffix, ("After", "Before", "Wants", "Requires", "BindsTo")
+    implicit = (*_IMPLICIT_AFTER.get(kind, ()), *_IMPLICIT_BEFORE.get(kind, ()), *_mount_target(unit, kind))
+    written = (name for key in keys for name in _names(unit, key, host))
+    return [ANCHOR, *implicit, *written, *(name for _, name in unit.pulled_in)]
+
+
 def cycles(edges: list[Edge]) -> Iterator[tuple[Edge, ...]]:
     """Yield a shortest cycle through each annotated edge that is in a cycle, once for each set of units."""
     onward: dict[str, list[Edge]] = {}

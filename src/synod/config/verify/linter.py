@@ -8,6 +8,7 @@ An error keeps an annotated unit from starting, so the agent must know the error
 They are therefore limited to what the files of the annotated units show; see errors().
 """
 
+import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -19,6 +20,7 @@ from synod.config.dropins import UnitIndex, scan
 from synod.config.finding import Finding, Severity, finding
 from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit, parse_unit
+from synod.config.ocf import is_role, resource_of
 from synod.config.settings import load_host
 from synod.config.specifiers import Host
 from synod.config.verify.dependencies import circles, edges
@@ -33,6 +35,7 @@ from synod.config.verify.files import (
     section_typos,
     type_wide,
 )
+from synod.config.verify.graph import ordered_with
 from synod.config.verify.local import local_dependencies, loose_services
 from synod.config.verify.names import missing_program, strange_nodes
 from synod.config.verify.nfs import lost_locks
@@ -70,7 +73,7 @@ def verify(
     The findings are sorted by file and line.
     """
     host, run = load_host(root), generator_run(root)
-    index, findings = _scan(root)
+    index, findings = index_of(root)
     host = replace(host, resolve=index.cluster_name)
     units = load_all(index, host)
     subjects = dict.fromkeys(units)
@@ -91,7 +94,7 @@ def verify(
         findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))
     if files is None:
         findings += (*_confined(type_wide(index)), *_confined(ignored_files(index)))
-        findings += _not_gated(index, host, run)
+        findings += _not_gated(index, host, run) or ()
         if needs_watchdog:
             findings += _confined(pausable(view, virtualization))
     return sorted(
@@ -99,15 +102,35 @@ def verify(
     )
 
 
-def errors(units: Mapping[UnitName, LoadedUnit], root: Path, host: Host) -> dict[UnitName, Finding]:
-    """Return the first error that verify() finds for each annotated unit that has any.
-
-    ``units`` are the units that the generator has gated. The result includes those that it could not gate.
-    """
-    run = generator_run(root)
-    view = _view(units, _scan(root)[0], host)
+def errors(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> dict[UnitName, Finding]:
+    """Return the first error that verify() finds for each of these units, which the generator has gated."""
+    view = _view(units, index, host)
     found = [one for unit in units.values() for one in _confined(_check_strictly(view, unit), unit.name)]
-    found += (*_confined(circles(view, units)), *_not_gated(view.index, host, run))
+    return _first_errors([*found, *_confined(circles(view, units))])
+
+
+def related_names(unit: LoadedUnit, host: Host) -> frozenset[UnitName]:
+    """Return the names through which a unit can affect the errors() of other units, or they affect its own.
+
+    A check that follows any other name must add it here, because incremental.py checks no other unit.
+    """
+    names = [mention.value for _, mention in _mentions([unit])]
+    names += [resource_of(unit.name)] if is_role(unit.name) else []
+    with contextlib.suppress(Exception):  # errors() reports it (docs/safety.md, 4.12)
+        names += ordered_with(unit, host)
+    return frozenset(map(UnitName, names))
+
+
+def ungated_errors(index: UnitIndex, host: Host, run: int | None) -> dict[UnitName, Finding] | None:
+    """Return the errors of the units that the generator could not gate; None if that is unknown.
+
+    ``run`` is the generator_run() from before the index was made.
+    """
+    found = _not_gated(index, host, run)
+    return None if found is None else _first_errors(found)
+
+
+def _first_errors(found: Sequence[Finding]) -> dict[UnitName, Finding]:
     serious = (one for one in reversed(found) if one.unit and one.severity is Severity.ERROR)
     return {UnitName(one.unit): one for one in serious}
 
@@ -120,7 +143,7 @@ def _confined(check: Iterator[Finding], unit: str = "") -> Iterator[Finding]:
         yield defect(error, unit=unit)
 
 
-def _scan(root: Path) -> tuple[UnitIndex, list[Finding]]:
+def index_of(root: Path) -> tuple[UnitIndex, list[Finding]]:
     """Index the unit directories. After an unexpected error, return an empty index and a finding.
 
     The error concerns no particular unit, so the agent goes on with the checks that need no index.
@@ -131,10 +154,10 @@ def _scan(root: Path) -> tuple[UnitIndex, list[Finding]]:
         return UnitIndex(root.absolute(), ()), [defect(error, unit="")]
 
 
-def _not_gated(index: UnitIndex, host: Host, run: int | None) -> list[Finding]:
-    """Return the findings of not_gated(), unless a daemon-reload was rewriting the generated files."""
+def _not_gated(index: UnitIndex, host: Host, run: int | None) -> list[Finding] | None:
+    """Return the findings of not_gated(); None if a daemon-reload was rewriting the generated files."""
     found = [one for name in generated_units(index) for one in _confined(not_gated(index, name, host))]
-    return found if run is not None and run == generator_run(index.root) else []
+    return found if run is not None and run == generator_run(index.root) else None
 
 
 def _view(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> View:

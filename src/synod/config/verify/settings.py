@@ -61,11 +61,19 @@ def pausable(view: View, virtualization: str) -> Iterator[Finding]:
         yield at_annotation(annotation, "pausable-node", message, hint=hint)
 
 
+def socket_of(unit: UnitName) -> UnitName | None:
+    """Return the socket that would start a service with Accept=yes; None unless the unit is an instance."""
+    parts = split_name(unit)
+    return (
+        UnitName(f"{parts.prefix}.socket")
+        if parts.instance is not None and parts.suffix == "service"
+        else None
+    )
+
+
 def _accepting_socket(view: View, unit: LoadedUnit) -> str:
     """Return the socket that starts instances of the unit's template for each connection, if any."""
-    parts = split_name(unit.name)
-    name = UnitName(f"{parts.prefix}.socket")
-    if parts.instance is None or parts.suffix != "service":
+    if (name := socket_of(unit.name)) is None:
         return ""
     socket = view.units.get(name) or load_unit(view.index, name, view.host)
     return name if socket.is_true("Socket", "Accept") else ""

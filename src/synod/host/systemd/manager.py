@@ -325,6 +325,13 @@ class Manager:
         """Read every watched unit again, and report those that have changed."""
         self._watches.poll()
 
+    def differing(self, rows: Mapping[UnitName, ListedUnit]) -> list[UnitName]:
+        """List the watched units that must be read again, given all loaded units by name.
+
+        After a daemon-reload PID 1 announces each unit as new, also if its state has changed.
+        """
+        return self._watches.differing(rows)
+
     def unwatch(self, unit: UnitName) -> None:
         """Undo watch()."""
         self._watches.remove(unit)

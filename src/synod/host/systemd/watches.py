@@ -11,14 +11,14 @@ state after a newer state.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.host.systemd.bus import NotConnectedError, proves_absence
-from synod.host.systemd.unitstate import UnitState, unit_path
+from synod.host.systemd.unitstate import ListedUnit, UnitState, unit_path
 from synod.model.unit_state import DOWN_STATES, Tally
 
 READERS: Final = 8
@@ -150,6 +150,14 @@ class Watches:
         for watch in self._watches.values():
             self._enqueue(watch)
 
+    def differing(self, rows: Mapping[UnitName, ListedUnit]) -> list[UnitName]:
+        """List the units whose reports, past or under way, a list of all loaded units does not confirm."""
+        return [
+            unit
+            for unit, watch in self._watches.items()
+            if watch.last is None or watch.is_read or not _confirms(rows.get(watch.last.unit), watch.last)
+        ]
+
     def _stir(self, watch: _Watch) -> None:
         if not watch.is_starting:
             self._enqueue(watch)
@@ -233,6 +241,19 @@ class Watches:
         units = self._units_by_path.setdefault(path, [])
         if unit not in units:
             units.append(unit)
+
+
+def _confirms(row: ListedUnit | None, last: UnitState) -> bool:
+    """Whether a row shows the same state. It lacks the cause of a failure, which a reload may erase."""
+    shown = ("loaded", "inactive", "dead", 0)  # PID 1 unloads no other unit
+    if row is not None:
+        shown = (row.load_state, row.active_state, row.sub_state, row.job_id)
+    return last.active_state != "failed" and shown == (
+        last.load_state,
+        last.active_state,
+        last.sub_state,
+        last.job_id,
+    )
 
 
 def _answer(askers: list[asyncio.Future[None]], failure: SynodError | None) -> None:
