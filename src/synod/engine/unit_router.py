@@ -51,6 +51,7 @@ class UnitRouter:
                 now = {spec.unit: spec for spec in specs}
                 changed = self._changed(event, now)
                 self._view.set_specs(now, errors)
+                components.reporter.specs_loaded()
                 self._view.set_triggers(event.triggers)
                 components.fail_counts.forget(event.edited)
                 components.per_node.recovery.reset(event.edited)

@@ -7,9 +7,10 @@ from collections.abc import Iterator
 import pytest
 
 from simtest.world import CheckedWorld
+from synod.base.ids import NodeName
 from synod.engine.jobs.prefetch import Prefetch
 from synod.engine.protocol.requests import Commit, StartUnits, StopUnits
-from synod.model.commands import ReportUnnamed
+from synod.model.commands import DrainNode, ReportUnnamed
 from synod.model.spec import UnitSpec
 from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, node_of, spec, state, synodctl, u, where
 
@@ -77,3 +78,13 @@ def test_a_start_that_meets_the_removal_succeeds(job: UnitSpec) -> None:
     world["b"].reload({JOB: job})  # its host keeps the annotation; those of a and c have yet to drop it
     assert world.wait(call).status == 0
     becomes(world, lambda: where(world, "job@1") == "c", "the instance runs")
+
+
+@KINDS
+def test_a_removed_instance_is_not_reported_before_the_host_has_read_again(job: UnitSpec) -> None:
+    """A new agent reads the instance when it replays its row, and may register before it has dropped it."""
+    world = stopped(job)
+    assert synodctl(world, "b", report("b")).status == 0
+    assert synodctl(world, "b", Commit(command=DrainNode(node=NodeName("b"), is_drained=True))).status == 0
+    world.run(SEC)
+    assert JOB not in state(world).rows

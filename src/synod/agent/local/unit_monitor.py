@@ -218,7 +218,8 @@ class UnitMonitor:
         for unit in (before - self._logged).difference(requested):
             self._mentioned.pop(unit, None)
             self._forgotten.add(unit)
-        if before != self._logged:
+        # The engine reports an instance that has lost its row only after the next SpecsLoaded.
+        if before != self._logged or not self._logged.issuperset(filter(template_of, self._reported or ())):
             self._reread.set()
 
     async def unnamed(self, instances: Collection[UnitName], *, is_thorough: bool = False) -> set[UnitName]:
@@ -380,7 +381,8 @@ class UnitMonitor:
         self._watch(specs)
         self._unread |= changed
         states, started = await self._read_units(units, listing, exclusive)
-        if self._must_start_afresh:  # a new engine must get all states in its first event
+        # A new engine must get all states in its first event, and a forgotten instance would get a new row.
+        if self._must_start_afresh or self._forgotten != forgotten:
             await self._read_in_turn()
             return
         fresh = {name: units[name] for name in sorted(changed) if name in units}
@@ -392,7 +394,7 @@ class UnitMonitor:
         )
         self._reported, self._reported_tree, self._reloads_read = units, reader.tree.digest, reloads
         self._unread, self._differing = set(), []
-        self._forgotten -= forgotten
+        self._forgotten = set()
         self._feed(
             SpecsLoaded(
                 specs=tuple(specs),

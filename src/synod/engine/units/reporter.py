@@ -33,6 +33,7 @@ from synod.model.commands import (
     Observe,
     ReportDevices,
     ReportSpecs,
+    ReportUnnamed,
     SetNode,
     SpecReport,
 )
@@ -74,6 +75,8 @@ class Reporter:
         self._is_reporting = False
         self._compared: Mapping[UnitName, UnitSpec] | None = None
         """The local annotations that were last compared with the log, so that they are compared once."""
+        self._removed: set[UnitName] = set()
+        """The instances that have lost their rows since the last SpecsLoaded. The host may yet drop them."""
         self._level = view.state.level
         """The cluster's feature level at that comparison."""
         self._observed: dict[UnitName, str] = {}
@@ -214,6 +217,10 @@ class Reporter:
         for table in (self._observed, self._changed, self._omitted, self._stopped):
             table.pop(unit, None)
 
+    def specs_loaded(self) -> None:
+        """Report the removed instances that the host has kept, because they are being started."""
+        self._removed = set()
+
     def compare_again(self) -> None:
         """Compare the annotations again at the next reconcile(), because the log may have changed."""
         self._compared = None
@@ -224,6 +231,8 @@ class Reporter:
         is_own = isinstance(command, ReportSpecs) and command.node == view.me
         if is_own:
             view.outbox.enqueue(change.offered)
+        if isinstance(command, ReportUnnamed):
+            self._removed.update(unit for unit in change.units if unit not in view.state.rows)
         if self._level != view.state.level:
             view.outbox.enqueue(filter(is_mount, view.specs))  # their disks may be reported now
         nodes = change.nodes if change.is_about_nodes else ()
@@ -255,6 +264,7 @@ class Reporter:
         ]
         # An annotation with a key that some member does not know waits for that member's upgrade.
         changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
+        changed = [unit for unit in changed if unit in view.state.rows or unit not in self._removed]
         gone = [unit for unit in known if unit not in view.specs]
         gone += [unit for unit in view.live_units if self._late.is_unreported(unit)]
         outdated = [unit for unit in view.specs if self._observed.get(unit) != self._state(unit)]
