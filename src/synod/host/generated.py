@@ -106,7 +106,7 @@ class Generated:
         """Restore missing drop-ins, and save copies of the current drop-ins. Call after Reloading(false).
 
         A reload that begins meanwhile empties the generator's directory, so check again when it has ended.
-        This takes 0.15 s for 1,000 units; call it in a separate thread.
+        This takes 0.05 s for 1,000 units; call it in a separate thread.
         """
         with self._writing:
             return self._check()
@@ -228,7 +228,7 @@ def _drop_ins(
     found = {}
     for entry in _entries(directory) if among is None else [f"{unit}.d" for unit in sorted(among)]:
         unit = entry.removesuffix(".d")
-        if unit != entry and is_unit_name(unit) and (data := _read(directory / entry / name)):
+        if unit != entry and is_unit_name(unit) and (data := _read(f"{directory}/{entry}/{name}")):
             found[UnitName(unit)] = data
     return found
 
@@ -237,22 +237,23 @@ def _copies(directory: Path) -> dict[UnitName, bytes]:
     return {
         UnitName(entry): data
         for entry in _entries(directory)
-        if is_unit_name(entry) and (data := _read(directory / entry))
+        if is_unit_name(entry) and (data := _read(f"{directory}/{entry}"))
     }
 
 
 def _entries(directory: Path) -> list[str]:
     try:
-        return sorted(path.name for path in directory.iterdir())
+        return sorted(os.listdir(directory))  # noqa: PTH208 (see _read())
     except FileNotFoundError:
         return []
     except OSError as error:
         raise StorageError(f"cannot list '{directory}': {error.strerror}") from error
 
 
-def _read(path: Path) -> bytes | None:
+def _read(path: Path | str) -> bytes | None:
+    """Every reload reads three files for each unit. Making a Path for each would take half of the time."""
     try:
-        with path.open("rb") as file:
+        with open(path, "rb", buffering=0) as file:  # noqa: PTH123
             data = file.read(FILE_BYTES_MAX + 1)
     except (FileNotFoundError, NotADirectoryError):
         return None
