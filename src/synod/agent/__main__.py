@@ -16,7 +16,7 @@ from synod.host.priority import lock_memory, share_nice_value
 IMPORTS_NICE: Final = -8
 """The nice value during imports, which gives six times the CPU share of a normal service.
 
-Imports compute for a quarter of a second. With a higher priority they would stall other services.
+Imports compute for half a second. With a higher priority they would stall other services.
 """
 
 REQUIRED: Final = ("os.memfd_create", "os.pidfd_open", "signal.pidfd_send_signal", "fcntl.F_SEAL_SHRINK")
