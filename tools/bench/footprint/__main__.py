@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from bench.footprint import addresses, agent, memory, reload
+from bench.footprint import addresses, agent, memory, reload, steps
 from bench.footprint.figures import Figures
 from harness import command
 
@@ -28,6 +28,7 @@ class Key(NamedTuple):
 _KEYS: Final = (
     Key("memory", memory.measure),
     Key("reload", reload.measure),
+    Key("attribute", steps.measure),
     Key("takeover", agent.measure_takeover),
     Key("restart", agent.measure_restart),
     Key("addresses", addresses.measure),

@@ -7,8 +7,11 @@ units would measure PID 1 instead.
 
 import gc
 import time
+from pathlib import Path
 from typing import Final
 
+from bench.footprint.figures import ATTRIBUTE_GROWTH, FEW_UNITS, Figures
+from harness.results import OURS
 from simtest.world import CheckedWorld
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName, UnitName
@@ -38,6 +41,12 @@ class _TimedNode(Node):
         effects = super().step(event, now)
         self.cpu_sec += time.thread_time() - begin
         return effects
+
+
+def measure(figures: Figures, _release: str, _deb: Path, _rounds: int) -> None:
+    """Record the mean of ENTRIES entries with 10 and with 5,000 units."""
+    for system, seconds in zip((FEW_UNITS, OURS), attribute_cpu_sec(10, 5000), strict=True):
+        figures.record(ATTRIBUTE_GROWTH, system, 1000 * seconds)
 
 
 def attribute_cpu_sec(*sizes: int) -> list[float]:
