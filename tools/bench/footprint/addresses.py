@@ -57,8 +57,10 @@ def measure(figures: Figures, release: str, deb: Path, rounds: int) -> None:
 
 def _lose_power(cluster: Cluster) -> float:
     cluster.wait(lambda: any(has_all(cluster, node) for node in _HOLDERS), "a node has all addresses")
-    heir, victim = sorted(_HOLDERS, key=lambda node: has_all(cluster, node))
+    survivor, victim = sorted(_HOLDERS, key=lambda node: has_all(cluster, node))
     begin = time.monotonic()
     cluster.cut_power(victim)
-    cluster.wait(lambda: has_all(cluster, heir), f"{heir} has all addresses", _FAILOVER_SEC, poll=0.02)
+    cluster.wait(
+        lambda: has_all(cluster, survivor), f"{survivor} has all addresses", _FAILOVER_SEC, poll=0.02
+    )
     return time.monotonic() - begin

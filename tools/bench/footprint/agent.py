@@ -77,11 +77,13 @@ def _restart(cluster: Cluster, node: str) -> float:
 def _take_over(cluster: Cluster) -> float:
     cluster.ask_sec, cluster.wait_sec = 60.0, 120.0  # an agent is busy for long with 1,000 new units
     join_all(cluster, is_fast=False)
-    victim, heir = nodes = _followers(cluster)
-    start_all(cluster, oneshots(_UNITS, f"[X-Synod]\nNodes={victim} {heir}\nPrefer={victim}:10\n"), nodes)
+    victim, survivor = nodes = _followers(cluster)
+    start_all(
+        cluster, oneshots(_UNITS, f"[X-Synod]\nNodes={victim} {survivor}\nPrefer={victim}:10\n"), nodes
+    )
     cluster.wait(lambda: count_active(cluster, victim) == _UNITS, f"{victim} runs all units")
     cluster.cut_power(victim)
-    return _longest_step(cluster, heir)
+    return _longest_step(cluster, survivor)
 
 
 def _longest_step(cluster: Cluster, node: str) -> float:

@@ -14,7 +14,7 @@ from harness import usage
 from harness.cluster import NODES, Cluster
 from harness.results import OURS, Measure
 
-_AFTERMATH_SEC: Final = 0.5
+_SETTLE_SEC: Final = 0.5
 """The hold units and the entries about the new states follow the end of the start job."""
 _COUNTED_ROUNDS: Final = 7
 """The monitor of the bus costs processor time, so calls are counted in rounds of their own."""
@@ -44,11 +44,11 @@ def measure(clusters: Mapping[str, Cluster], shapes: Mapping[Measure, Shape], ro
 
 def _start(cluster: Cluster, shape: Shape) -> dict[Cost, float]:
     units.stop(cluster, OURS, shape)
-    time.sleep(_AFTERMATH_SEC)
+    time.sleep(_SETTLE_SEC)
     index = cluster.status()["applied_index"]
     before = _read_counters(cluster)
     units.start(cluster, OURS, shape.last)
-    time.sleep(_AFTERMATH_SEC)
+    time.sleep(_SETTLE_SEC)
     used = {cost: value - before[cost] for cost, value in _read_counters(cluster).items()}
     return used | {ENTRIES: cluster.status()["applied_index"] - index}
 
