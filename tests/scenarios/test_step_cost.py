@@ -289,6 +289,14 @@ def test_no_start_job_is_skipped_because_its_unit_is_postponed() -> None:
         assert (world.wait(call).status, where(world, name)) == (0, "c")
 
 
+def test_units_that_affect_each_other_come_to_rest() -> None:
+    names = ("db", "web", "cache", "proxy")
+    world = formed((spec(name, serialize=" ".join(one for one in names if one > name)) for name in names), 1)
+    steps = record_steps(world)
+    world.run(SEC)
+    assert len(steps) < 100
+
+
 def test_a_new_agent_announces_all_of_its_units() -> None:
     world = formed((on(f"u{number}", "b") for number in range(20)), 1)
     start_all(world)

@@ -417,7 +417,7 @@ class Node:
         if not self._log.is_idle:
             self._log.drive(self)
             return True
-        if self.view.outbox.has_work:
+        if self.view.outbox.has_work or self._components.budget.has_dependents:
             self._reconcile_units()
             return True
         self._reconcile_node()
@@ -436,9 +436,8 @@ class Node:
         components.deadman.note(queued)
         self.tiers.subscription.note(queued)
         components.start_requests.note_changed(queued)
-        touched = components.budget.admit(queued, self._is_urgent)
-        components.budget.settle(touched)
-        affected = dict(touched)
+        touched = components.budget.admit(queued, self._is_urgent, are_changed=True)
+        affected = touched | components.budget.take_dependents()
         for unit in touched:
             components.mirrors.reconcile(unit)
             components.start_requests.stale_awaits.reconcile(unit)
@@ -448,7 +447,7 @@ class Node:
             pulled_in = spec.pulled_in if spec is not None else ()
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
                 components.mirrors.reconcile(provider)
-        around = components.budget.admit(affected, self._is_urgent_dependent)
+        around = components.budget.admit(affected, self._is_urgent_dependent, are_changed=False)
         # Detect a user's stop of a waiting unit before the controller can start that unit.
         components.pending_starts.reconcile(around)
         if self.view.is_current:

@@ -33,7 +33,9 @@ class Budget:
         self._left = units_max
         self._admitted: dict[UnitName, None] = {}
         """The units of this step. Later rounds may reconcile them again, so that none is left half done."""
-        self._postponed: dict[UnitName, None] = {}
+        self._postponed: dict[UnitName, bool] = {}
+        """Each unit, and whether it has changed itself. Otherwise it only depends on a unit that has."""
+        self._dependents: dict[UnitName, None] = {}
         self._resume_at = Usec(0)
 
     @property
@@ -46,28 +48,46 @@ class Budget:
         self._left, self._admitted = self._units_max, {}
 
     def tick(self) -> None:
-        """Queue the next slice. It leaves the step's budget to the units that follow from it."""
+        """Resume the next slice. It leaves the step's budget to the units that follow from it."""
         self._resume_at = Usec(self._view.now + PAUSE_USEC)
         self._admitted = dict.fromkeys(islice(self._postponed, self._units_max))
-        self._view.outbox.enqueue(self._admitted)
+        for unit in self._admitted:
+            if self._postponed.pop(unit):
+                self._view.outbox.enqueue([unit])
+            else:
+                self._dependents[unit] = None
+
+    @property
+    def has_dependents(self) -> bool:
+        """Whether take_dependents() would return any unit."""
+        return bool(self._dependents)
+
+    def take_dependents(self) -> dict[UnitName, None]:
+        """Remove and return the resumed units that were postponed only as the dependents of changed units.
+
+        They are not queued, because they would then affect their own dependents, endlessly in a cycle.
+        """
+        units, self._dependents = self._dependents, {}
+        return units
 
     def admit(
-        self, units: Iterable[UnitName], is_urgent: Callable[[UnitName], bool]
+        self, units: Iterable[UnitName], is_urgent: Callable[[UnitName], bool], *, are_changed: bool
     ) -> dict[UnitName, None]:
-        """Return the units to reconcile now, in order, and postpone the others. Urgent units are free."""
+        """Return the units to reconcile now, in order, and postpone the others. Urgent units are free.
+
+        ``are_changed`` is true for queued units, and false for their dependents.
+        """
         if not self._postponed:
             self._resume_at = Usec(self._view.now + PAUSE_USEC)
         found: dict[UnitName, None] = {}
         for unit in units:
+            was_changed = self._postponed.get(unit, False)
             if unit not in self._admitted and not is_urgent(unit):
                 if not self._left:
-                    self._postponed[unit] = None
+                    self._postponed[unit] = are_changed or was_changed
                     continue
                 self._left -= 1
             found[unit] = self._admitted[unit] = None
+            if are_changed or not was_changed:
+                self._postponed.pop(unit, None)
         return found
-
-    def settle(self, units: Iterable[UnitName]) -> None:
-        """Record that these units are reconciled in full, and not only as the dependents of others."""
-        for unit in units:
-            self._postponed.pop(unit, None)
