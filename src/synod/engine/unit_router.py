@@ -71,7 +71,8 @@ class UnitRouter:
     def discard_forgotten(self) -> None:
         """Free the memory and the files of the instances that have lost their rows and their annotations."""
         view = self._view
-        for unit in list(self._removed) if view.is_current and view.are_units_read else ():
+        is_reconciled = view.is_current and view.are_units_read and self._components.budget.deadline is None
+        for unit in list(self._removed) if is_reconciled else ():
             if unit in view.state.rows:
                 del self._removed[unit]
             elif unit not in view.specs and view.observed(unit).is_gone and not view.may_be_starting(unit):

@@ -27,6 +27,11 @@ class RowIndex(Generic[ValueT]):
         """Record that the values of these units may have changed."""
         self._changed.update(dict.fromkeys(units))
 
+    def discard(self, unit: UnitName) -> None:
+        """Forget a unit whose row is gone. An index that is never read would otherwise keep its name."""
+        self._changed.pop(unit, None)
+        self._values.pop(unit, None)
+
     def read(self) -> Mapping[UnitName, ValueT]:
         """Return the values, which are valid until the next entry. Their order depends on the history."""
         changed, self._changed = self._changed, {}

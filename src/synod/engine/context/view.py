@@ -144,8 +144,11 @@ class NodeView:
 
     def set_rows_changed(self, units: Collection[UnitName]) -> None:
         """Tell the indexes which rows an entry or a snapshot has changed, or may concern."""
+        removed = [unit for unit in units if unit not in self.state.rows]
         for index in self._indexes if units else ():
             index.note(units)
+            for unit in removed:
+                index.discard(unit)
 
     def set_has_log(self) -> None:
         """Record that the log has delivered an entry or a snapshot."""
