@@ -219,7 +219,7 @@ class UnitMonitor:
             self._mentioned.pop(unit, None)
             self._forgotten.add(unit)
         # The engine reports an instance that has lost its row only after the next SpecsLoaded.
-        if before != self._logged or not self._logged.issuperset(filter(template_of, self._reported or ())):
+        if before != self._logged or any(map(template_of, set(self._reported or ()) - self._logged)):
             self._reread.set()
 
     async def unnamed(self, instances: Collection[UnitName], *, is_thorough: bool = False) -> set[UnitName]:
