@@ -182,6 +182,7 @@ def test_quadlet_and_postgresql_of_debian(new_lab: Cluster) -> None:
         assert servers() == ["node2"]
         for unit in ("box.service", "postgresql@17-main.service"):
             assert cluster.property(passive, unit, "InactiveExitTimestampMonotonic") == "0"
+        cluster.wait(lambda: cluster.active("postgresql.service") == ["node2"], "its start has ended")
         first = cluster.invocation("node2", "postgresql@17-main.service")
         cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "postgresql@17-main.service")
         cluster.wait(
