@@ -5,9 +5,11 @@ The agent starts synod-health@ itself, because a generated dependency could not 
 unit. PID 1 stops synod-health@. engine/units/health.py handles its reports.
 """
 
+import asyncio
 import logging
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
 from synod.api.replies import HealthCheck
 from synod.base.errors import SynodError, UsageError
@@ -18,6 +20,9 @@ from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
 from synod.model.spec import UnitSpec
 
+RETRY_SEC: Final = 5.0
+"""The pause after PID 1 has refused the start of a check; half of the default interval of checks."""
+
 _logger = logging.getLogger(__name__)
 
 
@@ -27,6 +32,7 @@ class HealthChecks:
     def __init__(self, manager: Manager) -> None:
         self._manager = manager
         self._units: dict[UnitName, None] = {}
+        self._retrying: set[UnitName] = set()
 
     def load(self, specs: Iterable[UnitSpec]) -> None:
         """Replace this node's annotations."""
@@ -37,16 +43,32 @@ class HealthChecks:
 
     def reconcile(self, unit: UnitName) -> None:
         """Start the check of a unit that was last seen active. This does not affect a running check."""
-        state = self._manager.last_state(unit) if unit in self._units else None
-        if state is not None and state.active_state == "active" and not state.job_id:
+        if self._needs_check(unit):
             spawn(self._start(unit))
 
+    def _needs_check(self, unit: UnitName) -> bool:
+        state = self._manager.last_state(unit) if unit in self._units else None
+        return state is not None and state.active_state == "active" and not state.job_id
+
     async def _start(self, unit: UnitName) -> None:
+        """Start the check, and repeat a call that fails: the unit may never change its state again."""
+        error = await self._request(unit)
+        if error is None or unit in self._retrying:
+            return
+        _logger.warning("Cannot start the health check of '%s', retrying: %s", unit, error)
+        self._retrying.add(unit)
+        while error is not None:
+            await asyncio.sleep(RETRY_SEC)
+            error = await self._request(unit) if self._needs_check(unit) else None
+        self._retrying.remove(unit)
+
+    async def _request(self, unit: UnitName) -> SynodError | None:
         try:
             # Job mode "fail" keeps the start from replacing a stop job that the unit has just propagated.
             await self._manager.start_unit(UnitName(f"synod-health@{unit}.service"), "fail")
         except SynodError as error:
-            _logger.warning("Cannot start the health check of '%s': %s", unit, error)
+            return error
+        return None
 
 
 def check_settings(spec: UnitSpec | None) -> HealthCheck | None:

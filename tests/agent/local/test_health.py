@@ -1,0 +1,32 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The agent starts the check of an active unit. The message bus is real, and PID 1 is a fake."""
+
+from synod.agent.local.health import HealthChecks
+from synod.base.ids import UnitName
+from synod.model.spec import UnitSpec
+from tests.host.systemd.conftest import (  # noqa: F401
+    call_timeout_usec,
+    connect,
+    daemon,
+    eventually,
+    manager,
+    recorder,
+    systemd,
+)
+
+DB, CHECK = UnitName("db.service"), "synod-health@db.service.service"
+
+
+async def test_a_refused_start_of_a_check_is_repeated(systemd, manager, eventually, caplog):  # noqa: F811
+    systemd.add(DB, active="active", sub="running")
+    check = systemd.add(CHECK)
+    manager.watch(DB)
+    await eventually(lambda: manager.last_state(DB))
+    systemd.errors["StartUnit"] = "org.freedesktop.DBus.Error.LimitsExceeded"
+    checks = HealthChecks(manager)
+    checks.load([UnitSpec(unit=DB, health_check="/bin/true")])
+    await eventually(lambda: systemd.count("StartUnit") == 2)
+    assert check.active == "inactive"
+    systemd.errors.clear()
+    await eventually(lambda: check.active == "active")
+    assert caplog.text.count("Cannot start the health check") == 1
