@@ -138,11 +138,9 @@ def kill_monitors(cluster: Cluster, holder: str) -> None:
 
 
 def cut_without_monitor(cluster: Cluster, holder: str) -> None:
-    """Cut the holder from both others, and keep its monitor from working until the lease has ended."""
+    """Freeze the holder's monitor, which systemd kills only after the lease, and cut the holder off."""
+    cluster.ok(holder, "systemctl", "kill", "--signal=SIGSTOP", _MONITOR)
     cut_all_links(cluster, holder)
-    for _ in range(12):
-        cluster.systemctl(holder, "kill", "--signal=SIGKILL", _MONITOR)
-        time.sleep(0.25)
 
 
 def hog(cluster: Cluster, holder: str) -> None:
