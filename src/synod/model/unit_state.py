@@ -81,8 +81,6 @@ class LocalUnit:
     """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
     failed_part: str = ""
     """For an umbrella unit that is up although none of its parts runs: a part that has failed."""
-    is_released: bool = False
-    """For an address that is not down: whether its run has ended, and no interface has the address."""
 
     @property
     def is_unclear(self) -> bool:

@@ -472,26 +472,3 @@ def test_what_the_kernel_refuses_is_one_line(cable):
     )
     assert done.returncode == 4
     assert done.stderr == "cannot start 192.0.2.10-24: Operation not permitted; run it as root\n"
-
-
-@pytest.mark.parametrize("is_stub", [False, True])
-def test_the_agent_takes_only_the_end_of_this_run_for_a_release(cable, tmp_path, monkeypatch, is_stub):
-    def is_removed(invocation):
-        code = f"import synod.early.address.presence as p; print(p.is_removed('{V4}', '{invocation}'))"
-        argv = ("ip", "netns", "exec", cable.name("left"), "/usr/bin/python3", "-Bc", code)
-        environment = cable.environment("left") | {"PYTHONPATH": str(SRC)}
-        return subprocess.run(argv, env=environment, capture_output=True, check=False).stdout == b"True\n"
-
-    monkeypatch.setenv("INVOCATION_ID", "a1")
-    with watching(cable, tmp_path, V4) as (process, says, _):
-        if is_stub:
-            rests(process)
-        else:
-            cable.ip("right", "link", "set", "eth0", "down")
-            says("has no carrier")
-        assert not is_removed("a1")
-        process.terminate()
-        wait(lambda: is_removed("a1"))
-    assert not is_removed("b2")
-    cable.ip("left", "addr", "add", "192.0.2.10", "dev", "lo")
-    assert not is_removed("a1")

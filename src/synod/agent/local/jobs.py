@@ -29,7 +29,6 @@ from synod.engine.protocol.events import (
     UnitRefreshed,
 )
 from synod.host import in_use
-from synod.host.addresses import AddressRun, read_run
 from synod.host.systemd import stop_origins
 from synod.host.systemd.bus import NotDeliveredError, proves_absence
 from synod.host.systemd.cgroup import is_populated
@@ -40,15 +39,7 @@ from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, may
 from synod.host.systemd.watches import RETRY_SEC
 from synod.loop.tasks import spawn
 from synod.model.stop_origin import StopOrigin
-from synod.model.unit_state import (
-    AUTO_RESTART,
-    DOWN_STATES,
-    LocalUnit,
-    is_address,
-    subject_of,
-    unclear,
-    with_parts,
-)
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear, with_parts
 from synod.planner.whatif.downtime import Times
 
 LOCK_HOLDERS: Final = UnitName("synod-lock-holders.service")
@@ -136,8 +127,6 @@ class JobRunner:
         self._rereading: dict[UnitName, None] = {}
         """The units that were reported as unclear, until a later read has been reported."""
         self._killing: dict[UnitName, None] = {}
-        self._address_runs: dict[UnitName, AddressRun] = {}
-        """The run of each address that was up at its last RefreshUnit. One follows when its gate closes."""
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """The units that are kept loaded, each with an event that is set after the unit's next job."""
 
@@ -174,28 +163,10 @@ class JobRunner:
             spawn(self._kill(unit))
 
     async def _kill(self, unit: UnitName) -> None:
-        state, run = self._manager.last_state(unit), self._address_runs.get(unit)
         with contextlib.suppress(SynodError):  # the caller repeats the kill while the unit has processes
-            if state is not None and self._is_released(state):
-                self.seen(state)
-            elif state is not None and run is not None and state.sub_state == "running":
-                run.terminate()
-            elif may_kill(await self._manager.properties(unit)):
+            if may_kill(await self._manager.properties(unit)):
                 await self._manager.kill_unit(unit)
         del self._killing[unit]
-
-    def _is_released(self, state: UnitState) -> bool:
-        run = self._address_runs.get(state.unit)
-        return run is not None and state.active_state in ("active", "deactivating") and run.is_released()
-
-    async def _note_address_run(self, unit: UnitName) -> None:
-        """Read now what a kill will need. At the kill age, PID 1 may be too busy."""
-        self._address_runs.pop(unit, None)
-        state = self._manager.last_state(unit) if is_address(unit) else None
-        if state is not None and state.sub_state == "running":
-            with contextlib.suppress(SynodError):  # it is then killed like any other unit
-                if run := await read_run(self._manager, unit):
-                    self._address_runs[unit] = run
 
     def kill_lock_holders(self) -> None:
         """Execute KillLockHolders in the background, unless the last is still running."""
@@ -243,7 +214,6 @@ class JobRunner:
 
     async def _look(self, effect: RefreshUnit) -> None:
         origin = await self.stop_origin(effect.unit) if effect.with_origin else None
-        await self._note_address_run(effect.unit)
         unit = await self.read_retrying(effect.unit)
         self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=unit, origin=origin))
 
@@ -334,8 +304,6 @@ class JobRunner:
 
     def _local_unit(self, state: UnitState) -> LocalUnit:
         unit = local_unit(state)
-        if self._is_released(state):
-            unit = replace(unit, is_released=True)
         return replace(unit, is_batch=True) if unit.unit in self.batch_units else unit
 
     def _with_parts(self, unit: LocalUnit) -> LocalUnit:
@@ -421,8 +389,6 @@ class JobRunner:
     def seen(self, state: UnitState) -> None:
         """Pass a state change from a signal to the engine."""
         unit = self._local_unit(state)
-        if unit.is_down:
-            self._address_runs.pop(unit.unit, None)
         self.linger(unit)
         if unit.sub == AUTO_RESTART and not unit.job:
             spawn(self._wake_for_restart(unit.unit))

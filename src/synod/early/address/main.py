@@ -9,7 +9,7 @@ from errno import EACCES, EPERM
 from synod.early.address.interfaces import choose_link, existing, remove, take
 from synod.early.address.neighbours import Segment, announce
 from synod.early.address.netlink import Kernel, Link, network_namespace
-from synod.early.address.records import FOREIGN, OWNED, REMOVED
+from synod.early.address.records import FOREIGN, OWNED
 from synod.early.address.settings import (
     Address,
     AddressError,
@@ -120,14 +120,12 @@ def become_stub(address: Address, link: Link) -> None:
 def terminate(address: Address) -> None:
     """Remove the address, and let SIGTERM end the process.
 
-    After an error, ExecStopPost= tries again and reports it. But that needs a new process, which may be
-    unable to import these modules during an upgrade. An address that stayed here could not be added on
-    another node.
+    ExecStopPost= removes it too, and reports any error. But that needs a new process, which may be unable to
+    import these modules during an upgrade. An address that stayed here could not be added on another node.
     """
     _signal.signal(_signal.SIGTERM, _signal.SIG_DFL)
     try:
         remove(address, Kernel())  # a new connection, because the signal may have interrupted a request
-        REMOVED.write(address, f"{setting('INVOCATION_ID')}\n")
     finally:
         _signal.raise_signal(_signal.SIGTERM)
 

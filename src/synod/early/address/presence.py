@@ -2,7 +2,7 @@
 """Asks the kernel whether this node has the address of a unit. Needs no privileges."""
 
 from synod.early.address.netlink import Kernel
-from synod.early.address.records import FOREIGN, REMOVED
+from synod.early.address.records import FOREIGN
 from synod.early.address.settings import Address, AddressError, parse_instance
 
 
@@ -30,16 +30,6 @@ def is_foreign(instance: str) -> bool:
     has never used it. Raises ValueError like interfaces_with().
     """
     return FOREIGN.exists(_parse(instance))
-
-
-def is_removed(instance: str, invocation: str) -> bool:
-    """Return whether the run with this $INVOCATION_ID can add the address no more, and no interface has it.
-
-    Raises like interfaces_with(), also if no run has left a record.
-    """
-    with open(REMOVED.path(_parse(instance)), "rb") as file:
-        is_over = bool(invocation) and file.read() == f"{invocation}\n".encode()
-    return is_over and not interfaces_with(instance)
 
 
 def _parse(instance: str) -> Address:

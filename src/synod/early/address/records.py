@@ -57,7 +57,7 @@ class Record:
 OWNED = Record(ADDRESSES, ".owned")
 """From before the unit adds or adopts the address, until a stop has seen it on no interface."""
 REMOVED = Record(ADDRESSES, ".removed")
-"""The main process of the run whose $INVOCATION_ID is in the file is ending, and its address was removed."""
+"""The monitor has removed the address of the run whose $INVOCATION_ID is in the file; for ExecStopPost=."""
 FOREIGN = Record(ADDRESSES, ".foreign")
 """The last start was refused, because this node had the address from another source."""
 ADOPTABLE = Record(HANDOVER, "")

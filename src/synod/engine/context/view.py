@@ -608,17 +608,7 @@ class NodeView:
         """
         if self.enforced_locks:
             return True
-        live = (unit for unit in self._live if not self.is_released(unit))
-        return self._has_exclusive(live) or self._has_exclusive(self.jobs.stale)
-
-    def is_released(self, unit: UnitName) -> bool:
-        """Whether an address has ended for the lease, although PID 1 has yet to finish its stop.
-
-        No other run can have begun since the state was read, because the gate was closed before.
-        """
-        seen = self.observed(unit)
-        is_current = unit not in self.open_gates and not self.jobs.is_stale(unit)
-        return seen.is_released and not seen.parts and is_current and self.must_stop_exclusive
+        return self._has_exclusive(self._live) or self._has_exclusive(self.jobs.stale)
 
     def _has_exclusive(self, units: Iterable[UnitName]) -> bool:
         return any(unit in self.specs and self.is_exclusive(unit) for unit in units)

@@ -68,8 +68,7 @@ class ForcedStops:
         return None if reset_at is None else Usec(reset_at - (timing.lease - timing.spare - timing.kill_at))
 
     def _left(self) -> list[UnitName]:
-        view = self._view
-        return [unit for unit in self._stopping if unit in view.live_units and not view.is_released(unit)]
+        return [unit for unit in self._stopping if unit in self._view.live_units]
 
     def tick(self) -> None:
         """Kill the units that are left."""

@@ -669,8 +669,7 @@ class ExclusiveController:
     def _may_be_running(self, unit: UnitName) -> bool:
         view = self._view
         is_unread = unit not in view.specs and unit not in view.observed_units
-        has_ended = view.observed(unit).is_still or view.is_released(unit)
-        return is_unread or not has_ended or view.jobs.is_stale(unit)
+        return is_unread or not view.observed(unit).is_still or view.jobs.is_stale(unit)
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed a gate without being observed yet."""

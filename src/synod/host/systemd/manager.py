@@ -166,14 +166,6 @@ class Manager:
         stripped: Mapping[str, Any] = plain(await self._properties(path_of(unit)))
         return stripped
 
-    async def service_run(self, unit: UnitName) -> tuple[str, int, list[str]]:
-        """Return a service's invocation id, its main pid or 0, and the command lines of its stop."""
-        path = path_of(unit)
-        invocation = bytes(await self._property(path, UNIT, "InvocationID")).hex()
-        stops = [await self._property(path, SERVICE, key) for key in ("ExecStop", "ExecStopPost")]
-        lines = [" ".join(argv) for commands in stops for _, argv, *_ in commands]
-        return invocation, int(await self._property(path, SERVICE, "MainPID")), lines
-
     async def active_exit(self, unit: UnitName) -> int:
         """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""
         return int(await self._property(path_of(unit), UNIT, "ActiveExitTimestampMonotonic"))
