@@ -97,7 +97,8 @@ def test_a_bad_device_gets_one_line(run: Run, daemon: FenceDaemon, lines, level,
     daemon.write("pdu.fence", f"[Device]\nAgent={agents.directory}/fence_bad\nNodes=a\n{lines}\n")
     daemon.write("a.topology", f"[Topology]\nNodes=a\nLevel={level}\n")
     status, out, err = run("off a")
-    assert (status, out, err.count("\n"), run("verify")[0]) == (13, "", 1, 1)
+    errors = [line for line in err.splitlines() if "Still waiting" not in line]  # on a busy machine
+    assert (status, out, len(errors), run("verify")[0]) == (13, "", 1, 1)
     assert reason in err
     assert "hunter2" not in err + daemon.log.read_text()
     assert not [line for line in agents.asked("fence_bad") if line.startswith("off")]

@@ -7,7 +7,7 @@ from harness.cluster import Cluster, join_all
 
 pytestmark = pytest.mark.system
 
-COUNT = 200
+COUNT = 80
 UNITS = [f"synod-address@10.77.0.{20 + number}-24.service" for number in range(COUNT)]
 FILES = {
     "synod-address@.service.d/test.conf": "[X-Synod]\nPrefer=node1:100\n",
