@@ -25,6 +25,8 @@ def test_these_names_are_what_units_and_the_generator_use():
         "diverged": "/var/lib/synod/log/diverged",
         "watchdog_ticket_deadline": "/run/synod/watchdog-ticket-deadline",
         "watchdog_deadline": "/run/synod/watchdog-deadline",
+        "monitor_socket": "/run/synod-monitor/monitor.sock",
+        "stub_program": "/usr/lib/synod/synod-stub",
         "watchdog_heartbeat": "/run/synod/watchdog-heartbeat",
         "last_generated": "/run/synod/generated",
         "agent_socket": "/run/synod/agent.sock",
