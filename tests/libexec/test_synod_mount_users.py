@@ -41,6 +41,9 @@ def play(tmp_path: Path) -> Iterator[Play]:
             "has_reports": False,
         } | changes
         alone = ("unshare", "--mount", "--pid", "--kill-child", "--mount-proc")
+        if "--mount=" in str(trial["then"]):
+            # Only a namespace with a higher id can be mounted, and Linux 6.18 counts ids for each processor.
+            alone = ("taskset", "--cpu-list", str(min(os.sched_getaffinity(0))), *alone)
         done = subprocess.run(
             (*alone, sys.executable, "-m", "tests.libexec.mount_trial", json.dumps(trial)),
             cwd=tmp_path,
