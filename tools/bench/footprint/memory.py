@@ -101,7 +101,8 @@ def _is_loaded(cluster: Cluster) -> bool:
 
 def _load_synod(cluster: Cluster) -> None:
     # From the host, because the package resource-agents would bring daemons of its own to the nodes.
-    for file in (Path(_OCF_ROOT, "resource.d/heartbeat/Dummy"), *Path(_OCF_ROOT, "lib/heartbeat").iterdir()):
+    libraries = filter(Path.is_file, Path(_OCF_ROOT, "lib/heartbeat").iterdir())
+    for file in (Path(_OCF_ROOT, "resource.d/heartbeat/Dummy"), *libraries):
         copy = cluster.path(_HOLDER, str(file))
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_bytes(file.read_bytes())
