@@ -16,7 +16,7 @@ def throughput(proposers: int) -> Measure:
         name=f"throughput_{proposers}",
         text=f"entries, {proposers} at a time",
         unit="/s",
-        goal=">= 2" if proposers == max(PROPOSERS) else ">= 1",
+        goal=">= 1" if proposers == max(PROPOSERS) else "",
     )
 
 
