@@ -15,6 +15,7 @@ from harness.examples.pairs import PAIRS
 from harness.witness.copies import overlaps
 from synod.host.unit_messages import STARTING
 from tests.nodes.applications import test_groups
+from tests.nodes.fencing import disk_pair
 from tests.nodes.labs import needs
 from tests.nodes.operations import test_ansible
 from tests.nodes.rack import test_standalone
@@ -76,6 +77,7 @@ def test_every_example_has_a_test() -> None:
         "test_ansible": test_ansible.test_the_cluster_is_built_once,
         "test_counter": test_groups.test_the_counter_survives_kill_and_power_loss,
         "test_postgresql": test_standalone.test_postgresql,
+        "test_shared-disk": disk_pair,
     }
     elsewhere = {*PAIRS, *(recipe.name for recipe in RECIPES)}  # test_pairs.py and test_storage.py
     assert [name for name in names if f"test_{name}" not in tests and name not in elsewhere] == []
