@@ -432,6 +432,7 @@ class Node:
         # What follows a unit without acting on it is never postponed.
         components.lease_need.note(queued)
         components.floating.note(queued)
+        components.pending_starts.note(queued)
         # Likewise for the leases of tickets: the start check and stop_lapsed() read their state.
         components.deadman.note(queued)
         self.tiers.subscription.note(queued)

@@ -89,6 +89,12 @@ class PendingStarts:
             unit = next(iter(self._start_at))
             self._start_target(unit, self._expected(unit))
 
+    def note(self, units: Iterable[UnitName]) -> None:
+        """Apply rule 1 to all queued units. A job of the cluster may end before a postponed unit's turn."""
+        for unit in units if self._view.are_units_read else ():
+            if unit in self._starting or self._saved.pending_target(unit).is_active:
+                self._forget_if_touched(unit)
+
     def reconcile(self, units: Iterable[UnitName]) -> None:
         """Detect stops before the controller starts these units, and start or stop their targets."""
         for unit in units if self._view.are_units_read else ():
@@ -115,13 +121,17 @@ class PendingStarts:
     def _reconcile_unit(self, unit: UnitName) -> None:
         view, target = self._view, pending_of(unit)
         is_kept = self._is_at_its_gate(unit)
-        if self._proposals.proposed_state(unit) is not None or not (is_kept or self._is_untouched(unit)):
-            self._forget(unit)
+        self._forget_if_touched(unit)
         has_target = self._saved.pending_target(unit).is_active
         if has_target and view.observed(target).is_gone:
             self._note_stop(unit)
         elif view.is_current and not (has_target and is_kept):
             self._follow(unit, self._expected(unit))
+
+    def _forget_if_touched(self, unit: UnitName) -> None:
+        is_proposed = self._proposals.proposed_state(unit) is not None
+        if is_proposed or not (self._is_untouched(unit) or self._is_at_its_gate(unit)):
+            self._forget(unit)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Record that a start job was canceled. The agent may not have observed that job."""
