@@ -81,6 +81,10 @@ class LocalUnit:
     """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
     failed_part: str = ""
     """For an umbrella unit that is up although none of its parts runs: a part that has failed."""
+    is_releasable: bool = False
+    """For an address that is not down: whether the host can end its run without PID 1."""
+    is_released: bool = False
+    """For an address that is not down: whether its run has ended, and no interface has the address."""
 
     @property
     def is_unclear(self) -> bool:

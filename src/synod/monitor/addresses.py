@@ -100,10 +100,15 @@ class Addresses:
         """Return each address that needs work to its unit."""
         self.deadline = None
         places: dict[bytes, Link | None] = {}
-        with suppress(OSError):  # then each unit looks for itself
+        try:
             links = self._kernel.links()
             for family in {one.address.family for one in self._watched.values()}:
                 places |= {one.packed: links.get(one.index) for one in self._kernel.holdings(family)[::-1]}
+        except BlockingIOError:  # the tables keep changing, as when many units stop
+            self._schedule()
+            return
+        except OSError:
+            pass  # each unit looks for itself
         for stub, one in list(self._watched.items()):
             if not one.is_usable_on(places.get(one.address.packed)):
                 with suppress(GoneError):

@@ -7,11 +7,13 @@ from harness.cluster import Cluster, join_all
 
 pytestmark = pytest.mark.system
 
-COUNT = 80
+COUNT = 200
 UNITS = [f"synod-address@10.77.0.{20 + number}-24.service" for number in range(COUNT)]
 FILES = {
     "synod-address@.service.d/test.conf": "[X-Synod]\nPrefer=node1:100\n",
-    "addresses.target": "[X-Synod]\n" + "".join(f"Wants={unit}\n" for unit in UNITS),
+    # This stop needs PID 1 twice, while the addresses end.
+    "slow.service": ("[Service]\nExecStart=sleep infinity\nExecStop=sleep 1\n[X-Synod]\nPrefer=node1:100\n"),
+    "addresses.target": "[X-Synod]\n" + "".join(f"Wants={unit}\n" for unit in (*UNITS, "slow.service")),
 }
 
 
@@ -32,6 +34,10 @@ def test_a_node_that_is_cut_off_removes_them_and_is_not_reset(new_lab: Cluster) 
     with cluster.isolated(["node1"]):
         cluster.wait(lambda: count(cluster, "node2") + count(cluster, "node3"), "a takeover", poll=1)
         assert cluster.lab.is_on("node1")
+        assert cluster.property("node1", "slow.service", "ActiveState") == "inactive"
         assert count(cluster, "node1") == 0
         cluster.wait(lambda: count(cluster, "node2") + count(cluster, "node3") == COUNT, "all", poll=1)
         assert cluster.lab.is_on("node1")
+    cluster.settle()
+    cluster.ok("node3", "synodctl", "move", "--wait", UNITS[0], "node1")
+    assert count(cluster, "node1") == 1

@@ -6,6 +6,7 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
+from synod.engine.context.view import ORDERLY_ADDRESSES_MAX
 from synod.model.commands import NodeState
 from synod.model.saved_state import SavedExclusiveRun, non_default_fields
 from synod.model.spec import UnitSpec
@@ -78,6 +79,46 @@ def test_what_may_be_left_of_a_unit_means_a_reset(behaviour: dict[str, int]) -> 
     behave(world, "db", "b", **behaviour)
     cut_off(world)
     world.run_until(lambda: not world["b"].is_on, "b is reset", 5_200 * MSEC)
+
+
+@pytest.mark.parametrize("leak_usec", [0, 90 * SEC])
+def test_an_address_that_is_gone_needs_no_reset_although_pid_1_is_late(leak_usec: int) -> None:
+    address = "synod-address@vip"
+    world = running(DB, on(address, "b", "c", prefer="b:10"))
+    behave(world, address, "b", stop_usec=20 * SEC, is_end_late=True, leak_usec=leak_usec)
+    cut_off(world)
+    becomes(world, lambda: where(world, address) == "c", "c takes over")
+    assert (world["b"].is_on and world["b"].boots == 1) is (leak_usec == 0)
+    world.network.heal_all()
+    becomes(world, lambda: state_of(world, "b") is NodeState.ONLINE, "b is back", 60 * SEC)
+
+
+@pytest.mark.parametrize("outage_msec", [4100, 4400, 4700])
+def test_such_an_address_runs_again_under_the_watchdog_after_a_renewal(outage_msec: int) -> None:
+    address = "synod-address@vip"
+    world = running(DB, on(address, "b"))
+    behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
+    cut_off(world)
+    world.run(outage_msec * MSEC)
+    world.network.heal_all()
+    world.run(20 * SEC)
+    assert (world["b"].boots, where(world, address), world["b"].watchdog.is_armed) == (1, "b", True)
+    assert not row(world, address).fail_counts
+
+
+@pytest.mark.parametrize("outage_msec", [2300, 2700, 3500, 4500, 30_000])
+def test_many_addresses_end_at_the_stop_age_and_come_back(outage_msec: int) -> None:
+    addresses = [f"synod-address@vip{number}" for number in range(ORDERLY_ADDRESSES_MAX + 1)]
+    world = running(DB, *(on(address, "b") for address in addresses))
+    for address in addresses:
+        behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
+    cut_off(world)
+    world.run(outage_msec * MSEC)
+    assert not any(world["b"].services.resources.is_held(u(address)) for address in addresses)
+    world.network.heal_all()
+    world.run(20 * SEC)
+    assert (world["b"].boots, world["b"].watchdog.is_armed) == (1, True)
+    assert all(where(world, one) == "b" and not row(world, one).fail_counts for one in addresses)
 
 
 def test_a_stop_command_may_use_the_time_after_the_kill_age() -> None:

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import replace
 from typing import Final, TypeVar
 
+from synod.agent.local.address_stops import AddressStops
 from synod.agent.local.clock import from_monotonic
 from synod.agent.local.parts import Parts
 from synod.agent.local.timers import read_timer
@@ -127,6 +128,7 @@ class JobRunner:
         self._rereading: dict[UnitName, None] = {}
         """The units that were reported as unclear, until a later read has been reported."""
         self._killing: dict[UnitName, None] = {}
+        self._address_stops: Final = AddressStops(manager, self._report_last)
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """The units that are kept loaded, each with an event that is set after the unit's next job."""
 
@@ -158,7 +160,7 @@ class JobRunner:
 
     def kill(self, unit: UnitName) -> None:
         """Execute KillUnit in the background, unless PID 1 has yet to answer the last for this unit."""
-        if unit not in self._killing:
+        if not self._address_stops.kill(unit) and unit not in self._killing:
             self._killing[unit] = None
             spawn(self._kill(unit))
 
@@ -214,6 +216,7 @@ class JobRunner:
 
     async def _look(self, effect: RefreshUnit) -> None:
         origin = await self.stop_origin(effect.unit) if effect.with_origin else None
+        await self._address_stops.note(effect.unit)
         unit = await self.read_retrying(effect.unit)
         self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=unit, origin=origin))
 
@@ -304,6 +307,8 @@ class JobRunner:
 
     def _local_unit(self, state: UnitState) -> LocalUnit:
         unit = local_unit(state)
+        if not unit.is_down and self._address_stops.is_releasable(unit.unit):
+            unit = replace(unit, is_releasable=True, is_released=self._address_stops.is_released(unit.unit))
         return replace(unit, is_batch=True) if unit.unit in self.batch_units else unit
 
     def _with_parts(self, unit: LocalUnit) -> LocalUnit:
@@ -389,6 +394,8 @@ class JobRunner:
     def seen(self, state: UnitState) -> None:
         """Pass a state change from a signal to the engine."""
         unit = self._local_unit(state)
+        if unit.is_down:
+            self._address_stops.forget(unit.unit)
         self.linger(unit)
         if unit.sub == AUTO_RESTART and not unit.job:
             spawn(self._wake_for_restart(unit.unit))
@@ -396,9 +403,12 @@ class JobRunner:
         self._report_owners(unit.unit)
 
     def _report_owners(self, part: UnitName) -> None:
-        for state in map(self._manager.last_state, self.parts.owners(part)):
-            if state is not None:
-                self._feed(UnitObserved(unit=self._unread(self._local_unit(state))))
+        for owner in self.parts.owners(part):
+            self._report_last(owner)
+
+    def _report_last(self, unit: UnitName) -> None:
+        if (state := self._manager.last_state(unit)) is not None:
+            self._feed(UnitObserved(unit=self._unread(self._local_unit(state))))
 
     def _unread(self, unit: LocalUnit) -> LocalUnit:
         """Add the parts to a unit's state without reading them. Only a read may report a failed part.

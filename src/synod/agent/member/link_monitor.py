@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Monitors whether any network link over which peers reach this node is up (rtnetlink(7)).
 
-Any change of links or addresses only triggers a new query, so the next notification makes up for a lost
-notification. The query runs in a thread: pyroute2 blocks until the kernel answers, and newer versions run
+A change of a link or of this node's addresses only triggers a new query, and so does the loss of
+notifications. The query runs in a thread: pyroute2 blocks until the kernel answers, and newer versions run
 their own event loop. If no interface ever had an address, as behind NAT, its link is assumed to be up.
 
 The thread also imports pyroute2, after a delay. An agent that has just started must renew its lease first.
@@ -11,13 +11,18 @@ The thread also imports pyroute2, after a delay. An agent that has just started 
 import asyncio
 import logging
 import socket
+import struct
 from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import ip_address
 from typing import Final
 
 from synod.base.links import split_addresses
 
 _GROUPS: Final = 0x1 | 0x10 | 0x100
 """RTMGRP_LINK, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR of linux/rtnetlink.h."""
+_ADDRESS_MESSAGES: Final = (20, 21)
+"""RTM_NEWADDR and RTM_DELADDR."""
 _RUNNING: Final = 0x1 | 0x40
 """IFF_UP, and IFF_RUNNING: there is a carrier (netdevice(7))."""
 _BYTES_MAX: Final = 64 << 10
@@ -32,6 +37,11 @@ class LinkMonitor:
 
     def __init__(self, address: str, changed: Callable[[bool], None]) -> None:
         self._addresses = split_addresses(address)
+        self._packed: list[bytes] = []
+        for one in self._addresses:
+            with suppress(ValueError):  # a host name is on no interface
+                self._packed.append(ip_address(one).packed)
+        self._is_unread = False
         self._changed = changed
         self._wakeup = asyncio.Event()
         self._running: dict[str, bool] = {}
@@ -59,20 +69,27 @@ class LinkMonitor:
                 loop.remove_reader(kernel)
 
     def _on_link_event(self, kernel: socket.socket) -> None:
-        self._wakeup.set()
         try:
-            while kernel.recv(_BYTES_MAX):
-                pass
+            while message := kernel.recv(_BYTES_MAX):
+                # Hundreds of floating addresses may come or go, and a query parses all of them.
+                is_address = struct.unpack_from("=IH", message)[1] in _ADDRESS_MESSAGES
+                if self._is_unread or not is_address or any(one in message for one in self._packed):
+                    self._wakeup.set()
+        except BlockingIOError:
+            pass
         except OSError:
-            pass  # no more data, or a buffer overflow; the link is queried in either case
+            self._wakeup.set()  # the buffer has overflowed
 
     async def _look(self) -> None:
+        self._is_unread = True  # any change may interrupt the query, and must then repeat it
         try:
             found = {one: await asyncio.to_thread(is_running, one) for one in self._addresses}
+        except InterruptedError:
+            return
         except OSError as error:
             _logger.warning("Cannot read the state of this node's network links, ignoring: %s", error)
             return
-        before = self._running
+        before, self._is_unread = self._running, False
         self._running = {one: bool(up) for one, up in found.items() if up is not None or one in before}
         is_up = any(self._running.get(one, True) for one in self._addresses)
         down = "down" if is_up else "down; not suspecting any peer until it is up again"
@@ -87,10 +104,10 @@ class LinkMonitor:
 def is_running(address: str) -> bool | None:
     """Return whether the interface with an address is up and has a carrier; None if no interface has it.
 
-    Blocks until the kernel answers. Raises OSError.
+    Blocks until the kernel answers. Raises OSError, which is InterruptedError if the table has changed.
     """
     from pyroute2.iproute import IPRoute
-    from pyroute2.netlink.exceptions import NetlinkError
+    from pyroute2.netlink.exceptions import NetlinkDumpInterrupted, NetlinkError
 
     try:
         with IPRoute() as kernel:
@@ -98,6 +115,8 @@ def is_running(address: str) -> bool | None:
                 if address in (row.get_attr("IFA_LOCAL"), row.get_attr("IFA_ADDRESS")):
                     links = kernel.get_links(row["index"])
                     return all(link["flags"] & _RUNNING == _RUNNING for link in links)
+    except NetlinkDumpInterrupted as error:
+        raise InterruptedError from error
     except NetlinkError as error:
         raise OSError(*error.args) from error
     return None

@@ -23,6 +23,17 @@ def interfaces_with(instance: str) -> list[str]:
         kernel.socket.close()
 
 
+def absent(instances: list[str]) -> list[str]:
+    """Return the instances whose addresses are on no interface. Raises like interfaces_with()."""
+    addresses, kernel = {instance: _parse(instance) for instance in instances}, Kernel()
+    try:
+        families = {address.family for address in addresses.values()}
+        present = {one.packed for family in families for one in kernel.holdings(family)}
+    finally:
+        kernel.socket.close()
+    return [instance for instance, address in addresses.items() if address.packed not in present]
+
+
 def is_foreign(instance: str) -> bool:
     """Return whether the unit's last start was refused because the node had the address from another source.
 

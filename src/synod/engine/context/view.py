@@ -10,6 +10,7 @@ Components act through ``NodeView.outbox`` and ``NodeView.jobs``.
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
+from itertools import islice
 from typing import Any, Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
@@ -25,12 +26,14 @@ from synod.model.rows import LEASED_SHUTDOWN_LEVEL, Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
-from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of
+from synod.model.unit_state import LocalUnit, bound_of, hold_of, is_address, mirror_of, pending_of
 
 NO_UNIT: Final = UnitName("")
 """The unit name in an alarm that is about a node."""
 EPOCH_NONE: Final = Epoch(0)
 """The epoch of a per-node unit (Instances=all), which needs no grant."""
+ORDERLY_ADDRESSES_MAX: Final = 20
+"""So many addresses stop by stop jobs at the end of a lease. Each job takes 50 ms on two processors."""
 
 
 @lru_cache(maxsize=4096)  # each reconciliation asks for several helper units that were never loaded
@@ -608,7 +611,36 @@ class NodeView:
         """
         if self.enforced_locks:
             return True
-        return self._has_exclusive(self._live) or self._has_exclusive(self.jobs.stale)
+        live = (unit for unit in self._live if not self.is_released(unit))
+        return self._has_exclusive(live) or self._has_exclusive(self.jobs.stale)
+
+    @property
+    def _ends_many_addresses(self) -> bool:
+        addresses = filter(is_address, self._live if self.must_stop_exclusive else ())
+        return any(islice(addresses, ORDERLY_ADDRESSES_MAX, None))
+
+    @property
+    def awaits_address_reads(self) -> bool:
+        """Whether many addresses must end for the lease, and PID 1 has yet to answer a read of one.
+
+        is_released() needs those reads, and PID 1 answers nothing while it handles hundreds of exits.
+        """
+        return any(map(is_address, self.jobs.stale)) and self._ends_many_addresses
+
+    def skips_stop_job(self, unit: UnitName) -> bool:
+        """Whether a unit is one of the many addresses that are killed at the stop age, or may be so."""
+        if not is_address(unit) or not self._ends_many_addresses:
+            return False
+        return self.observed(unit).is_releasable or self.awaits_address_reads
+
+    def is_released(self, unit: UnitName) -> bool:
+        """Whether an address has ended for the lease, although PID 1 has yet to finish its stop.
+
+        No other run can have begun since the state was read, because the gate was closed before.
+        """
+        seen = self.observed(unit)
+        is_current = unit not in self.open_gates and not self.jobs.is_stale(unit)
+        return seen.is_released and not seen.parts and is_current and self.must_stop_exclusive
 
     def _has_exclusive(self, units: Iterable[UnitName]) -> bool:
         return any(unit in self.specs and self.is_exclusive(unit) for unit in units)

@@ -5,6 +5,8 @@ The controllers stop exclusive units in order from the stop age on. A unit that 
 age* is *overdue*: its barrier no longer waits for other nodes, and the host kills its processes unless that
 would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7).
 
+Many addresses are overdue at once: their stop jobs would keep PID 1 from all other units for too long.
+
 Invariants:
 
 1. The watchdog stays armed if a unit has ended without the success of such a command, although the unit's
@@ -22,6 +24,7 @@ from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.effects import KillUnit
+from synod.model.unit_state import is_address
 
 REPEAT_USEC: Final = Usec(150 * USEC_PER_MSEC)
 """The interval between two kills of a unit: a stop command may have ended, or PID 1 may have run another."""
@@ -48,6 +51,7 @@ class ForcedStops:
         self._overdue: Final[dict[UnitName, None]] = {}
         view.share_overdue(self._overdue)
         self._repeat_at = Usec(0)
+        self._awaited_address_reads = False
 
     @property
     def is_reset_needed(self) -> bool:
@@ -68,7 +72,8 @@ class ForcedStops:
         return None if reset_at is None else Usec(reset_at - (timing.lease - timing.spare - timing.kill_at))
 
     def _left(self) -> list[UnitName]:
-        return [unit for unit in self._stopping if unit in self._view.live_units]
+        view = self._view
+        return [unit for unit in self._stopping if unit in view.live_units and not view.is_released(unit)]
 
     def tick(self) -> None:
         """Kill the units that are left."""
@@ -95,6 +100,9 @@ class ForcedStops:
         for unit in [unit for unit in self._overdue if self._is_over(unit)]:
             del self._overdue[unit]
             view.outbox.enqueue([unit])
+        awaited, self._awaited_address_reads = self._awaited_address_reads, view.awaits_address_reads
+        if awaited and not self._awaited_address_reads:
+            self._end_addresses()
         if not view.must_stop_exclusive:
             self._stopping.clear()
             self._incomplete.clear()
@@ -115,6 +123,19 @@ class ForcedStops:
                     "unless the lease is renewed."
                 )
                 view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_ERROR, text, unit)
+
+    def _end_addresses(self) -> None:
+        """Kill the addresses that get no stop job, and let the controller stop the others."""
+        view = self._view
+        addresses = [unit for unit in self._stopping if is_address(unit)]
+        killed = [unit for unit in addresses if view.skips_stop_job(unit) and unit not in self._overdue]
+        for unit in killed:
+            self._overdue[unit] = None
+            view.outbox.put(KillUnit(unit=unit))
+        if killed:
+            text = f"The lease is about to end: removing {len(killed)} addresses at once."
+            view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text)
+        view.outbox.enqueue(addresses)
 
     def _is_over(self, unit: UnitName) -> bool:
         """Whether an overdue unit has survived its stop job, or has ended and no job result is due."""

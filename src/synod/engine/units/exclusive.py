@@ -465,7 +465,7 @@ class ExclusiveController:
             pass
         elif (run.has_job and not cancels) or is_left_to_pid1 or unit in self._view.stop_failed:
             pass
-        elif self._barriers.is_clear(unit):
+        elif self._barriers.is_clear(unit) and not self._view.skips_stop_job(unit):
             # The previous branch excludes a shutdown. PID 1 then has its own stop jobs, which wait for
             # synod-drain.service, and a job of the agent would wait for that service too.
             self._request_stop_job(unit, run)
@@ -669,7 +669,8 @@ class ExclusiveController:
     def _may_be_running(self, unit: UnitName) -> bool:
         view = self._view
         is_unread = unit not in view.specs and unit not in view.observed_units
-        return is_unread or not view.observed(unit).is_still or view.jobs.is_stale(unit)
+        has_ended = view.observed(unit).is_still or view.is_released(unit)
+        return is_unread or not has_ended or view.jobs.is_stale(unit)
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed a gate without being observed yet."""

@@ -166,6 +166,12 @@ class Manager:
         stripped: Mapping[str, Any] = plain(await self._properties(path_of(unit)))
         return stripped
 
+    async def main_pid_and_stop_commands(self, unit: UnitName) -> tuple[int, list[str]]:
+        """Return a service's main pid or 0, and the command lines of ExecStop= and ExecStopPost=."""
+        keys = ("MainPID", "ExecStop", "ExecStopPost")
+        pid, *stops = await asyncio.gather(*(self._property(path_of(unit), SERVICE, key) for key in keys))
+        return int(pid), [" ".join(argv) for commands in stops for _, argv, *_ in commands]
+
     async def active_exit(self, unit: UnitName) -> int:
         """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""
         return int(await self._property(path_of(unit), UNIT, "ActiveExitTimestampMonotonic"))

@@ -62,6 +62,8 @@ class ServiceManager:
             load = "loaded" if self._files.get(unit) is not None else "not-found"
             return LocalUnit(unit=unit, load=load)
         shown = known.show(self.job_of(unit))
+        if known.behaviour.is_end_late and not shown.is_down:
+            shown = replace(shown, is_releasable=True, is_released=not self.resources.is_held(unit))
         return replace(shown, load="masked") if unit in self._files.masked else shown
 
     def is_active(self, unit: UnitName) -> bool:
@@ -246,7 +248,14 @@ class ServiceManager:
         """Kill a service that consists of nothing but processes. A lingering process does not end."""
         known = self._unit(unit)
         is_running = known.is_populated and known.active not in DOWN_STATES and known.sub != "auto-restart"
-        if is_running and not known.behaviour.has_stop_command and not known.behaviour.stuck:
+        if is_running and known.behaviour.is_end_late:
+            self._end_processes(unit)
+            self.resources.ended(unit, known.behaviour, has_failed=False)
+            if known.active == "active":
+                self._move(unit, "deactivating", "stop-post")
+                self._later(unit, known.behaviour.stop_usec, lambda: self._stopped(unit))
+            self._settle()
+        elif is_running and not known.behaviour.has_stop_command and not known.behaviour.stuck:
             self._fail(unit)
             self._settle()
 

@@ -82,6 +82,8 @@ class Behaviour:
     """Whether it is a oneshot that holds a resource, and whose stop commands have failed if it ends so."""
     leak_usec: int = 0
     """For a mount or an address: how long its resource outlives the unit, as with a container's volume."""
+    is_end_late: bool = False
+    """For an address: whether a kill ends its process, but PID 1 still needs all of ``stop_usec``."""
     is_holder_killable: bool = True
     """Whether synod-mount-users@ can end what keeps the file system of a mount alive."""
     holder_usec: int = 0
