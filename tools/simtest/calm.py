@@ -34,6 +34,8 @@ _LASTING_SEC: Final = (0, 0, 0, 0, 10, 10, 20, 130)
 """How long an obstacle stays after the first verdict. In 130 s the retry pauses reach a minute."""
 _OUTAGE_SEC: Final = (0, 20, 20, 130, 130)
 """The same for an obstacle that makes every attempt fail. Only such an obstacle lets the pauses grow."""
+_OWN_AGENT: Final = 800
+"""An amount with which "kill" hits the named node instead of the leader, and needs a single verdict."""
 _WEIGHTS: Final = {
     "crash": 6,
     "exit": 6,
@@ -173,6 +175,8 @@ def make_calm_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
                 )
             )
     faults += _draw_change_of_providers(rng.fork("providers"), world, faults[0])
+    if world[workers[0]].devices:
+        faults[:0] = _draw_killed_agents(rng.fork("agents"), workers, faults[0])
     if world[workers[0]].devices and rng.fork("proof").chance(0.5):
         faults.insert(0, replace(faults[0], name="demand device"))
     return FuzzRun(world, faults, SHORT_REST_USEC, kept)
@@ -186,6 +190,16 @@ def _draw_change_of_providers(rng: Rng, world: CheckedWorld, model: Fault) -> li
         stop = replace(model, name="stopd", unit=spec.wants[0])
         return [stop, replace(model, name=rng.pick(("crash", "holder")), unit=spec.unit)]
     return [replace(model, name="require")] if rng.chance(0.2) else []
+
+
+def _draw_killed_agents(rng: Rng, workers: tuple[NodeName, ...], model: Fault) -> list[Fault]:
+    """Draw the end of each agent in turn; none for half of the runs. No device may switch a node for that.
+
+    These events come first, because any fault of a machine excuses its fencing for long (checks/healthy.py).
+    """
+    kill = replace(model, name="kill", amount=_OWN_AGENT)
+    found = [replace(kill, node=name, after_usec=GAP_USEC - 1) for name in workers]
+    return found if rng.chance(0.5) else []
 
 
 def _end_obstacles(world: CheckedWorld, faults: list[Fault]) -> None:
