@@ -42,6 +42,8 @@ class UnitIndex:
             for unit in search.link_directories
         }
         """Unit -> ("Wants" or "Requires", other unit) for each link in its .wants or .requires directory."""
+        self.enabled = frozenset(other for edges in self.pulled_in.values() for _, other in edges)
+        """The units that such a link names."""
 
     def find(self, name: str) -> UnitFiles:
         """Return the files of a unit; the name may be an alias or an instance of a template."""
@@ -61,7 +63,7 @@ class UnitIndex:
         Templates are included. An instance is included if a file, a drop-in or a symlink names it.
         """
         stems = (stem for stem in self.dropin_files if is_unit_name(stem) and not is_prefix_name(stem))
-        linked = (other for edges in self.pulled_in.values() for _, other in edges if template_of(other))
+        linked = filter(template_of, self.enabled)
         return tuple(sorted(set(map(self.resolve, (*self.fragments, *stems, *linked)))))
 
 

@@ -31,7 +31,7 @@ def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     if spec is None or not spec.is_placed:
         return
     hint = f"give {target} ColocateWith={unit.name} and After={unit.name}"
-    is_alone = _is_enabled(view, unit.name) and not _is_pulled_in(view, unit.name, target)
+    is_alone = unit.name in view.index.enabled and not _is_pulled_in(view, unit.name, target)
     if unit.annotation is None and is_alone:
         message = f"cannot activate {target} until something else has started it on this node"
         yield finding(
@@ -50,7 +50,7 @@ def not_enabled(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         return
     fragment = view.index.fragments.get(unit.name)
     has_targets = any(unit.value("Install", key) for key in ("WantedBy", "RequiredBy"))
-    if not has_targets or fragment is None or is_generated(fragment) or _is_enabled(view, unit.name):
+    if not has_targets or fragment is None or is_generated(fragment) or unit.name in view.index.enabled:
         return
     may_run_here = not view.node or view.node in (eligible(spec) or (view.node,))
     # If such a service were enabled, a boot could start it at the wrong time.
@@ -66,10 +66,6 @@ def not_enabled(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield at_annotation(
             unit.annotation, "not-enabled", message, hint=f"run: systemctl enable {unit.name}"
         )
-
-
-def _is_enabled(view: View, name: UnitName) -> bool:
-    return any(other == name for edges in view.index.pulled_in.values() for _, other in edges)
 
 
 def _is_pulled_in(view: View, name: UnitName, target: str) -> bool:
