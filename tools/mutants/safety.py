@@ -34,6 +34,7 @@ from synod.engine.units.gates import StartLocks
 from synod.log.protocol.effects import Persist
 from synod.log.raft.replication import Replication
 from synod.model.commands import NodeState, Plan, Proof, SetDesired
+from synod.model.instances import Instances
 from synod.model.locks import LockTable
 from synod.model.rows import Grant, NodeRow
 from synod.model.state import Change, ClusterState
@@ -346,6 +347,16 @@ def takes_every_stop_for_a_request(patch: Patch) -> None:
 @breaks("7.4")
 def continues_alone_before_the_proof(patch: Patch) -> None:
     edit(patch, TieBreak.reconcile, "self._fencing.is_proved_off(partner)", "self._fencing.answer(partner)")
+
+
+@breaks("7.12")
+def forgets_an_instance_that_runs(patch: Patch) -> None:
+    patch.setattr("synod.model.instances.is_idle_instance", lambda row: True)
+
+
+@breaks("7.12")
+def forgets_an_instance_that_a_node_names(patch: Patch) -> None:
+    edit(patch, Instances.apply, "all(has_reported(", "any(has_reported(")
 
 
 @breaks("9.1")

@@ -13,6 +13,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import (
+    Commit,
     ConfirmOff,
     Drain,
     FenceNode,
@@ -28,7 +29,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import FENCE_LOST, FENCE_PROOF, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
-from synod.model.commands import RequestedRole, TicketVerb
+from synod.model.commands import ReportUnnamed, RequestedRole, TicketVerb
 from synod.model.locks import LockRequest
 from synod.model.unit_state import AUTO_RESTART
 from synod.sim.clock import Rng
@@ -335,6 +336,13 @@ def _forget(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     machine.reload(specs)
 
 
+def _report_unnamed(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Have each node report a template instance, unless it has enabled it. See instances.py."""
+    for name, other in world.machines.items():
+        if fault.unit not in other.enabled:
+            world.synodctl(name, Commit(command=ReportUnnamed(node=name, unnamed=(fault.unit,))))
+
+
 def _confirm_off(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     """Run ``synodctl confirm-off`` for every machine that is off."""
     for other in world.machines.values():
@@ -490,6 +498,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "slow": _slow_down,
     "drift": _drift,
     "forget": _forget,
+    "unnamed": _report_unnamed,
     "confirm": _confirm_off,
     "fence": _fence,
     "fence always": _fence_always,

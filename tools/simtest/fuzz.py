@@ -18,6 +18,7 @@ from simtest.core.linearizability import UndecidedError
 from simtest.core.schedules import choose, name_fuzz_run
 from simtest.core.violation import StuckError, ViolationError
 from simtest.faults import TICKET, Fault, do
+from simtest.instances import with_instance
 from simtest.maintenance import depart_in_turn, draw_departures, maintain_network
 from simtest.outages import with_outages
 from simtest.partitions import split, with_floating_group
@@ -568,6 +569,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     departures = draw_departures(rng.fork("departures"), world)
     faults = with_outages(rng.fork("outages"), world, faults)
     faults = with_floating_group(rng.fork("floating"), world, faults)
+    faults = with_instance(rng.fork("instance"), world, faults)
     return FuzzRun(world, faults, rest_usec, kept, memory, maintenance, departures)
 
 

@@ -14,7 +14,17 @@ from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.effects import Effect, WriteLease
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Command, Desired, Fenced, MoveUnit, Plan, Proof, SetDesired, SetNode
+from synod.model.commands import (
+    Command,
+    Desired,
+    Fenced,
+    MoveUnit,
+    Plan,
+    Proof,
+    ReportUnnamed,
+    SetDesired,
+    SetNode,
+)
 from synod.model.encoding import decode_command
 from synod.model.rows import Row
 from synod.model.state import ClusterState
@@ -87,7 +97,11 @@ class GrantChecker(Checker):
             self._known[entry.req] = None
             command = decode_command(entry.payload)
             self._precede(command)
+            reported = command.unnamed if isinstance(command, ReportUnnamed) else ()
+            before = list(filter(None, map(self.state.rows.get, reported)))
             change = self.state.apply(command, entry.index)
+            for row in before:
+                self._check_removal(row)
             if not change.refusal:
                 self._follow(command)
                 granted = (
@@ -156,6 +170,13 @@ class GrantChecker(Checker):
             raise ViolationError(f"I2 grant: {unit} runs on {', '.join(stray)}, granted to {granted}")
         if is_planned and len(row.counted) > row.spec.instances:
             raise ViolationError(f"I1 grants: {unit} is granted to {', '.join(granted)}")
+
+    def _check_removal(self, row: Row) -> None:
+        """Check that no instance runs under the grants of a row that an entry may have removed (7.12)."""
+        for grant in row.grants.values() if row.unit not in self.state.rows else ():
+            machine = self._machines[grant.node]
+            if machine.is_on and machine.services.is_in_use(row.unit):
+                raise ViolationError(f"I2 grant: {row.unit} is forgotten while it runs on {grant.node}")
 
     def _check_conflicts(self, unit: UnitName) -> None:
         """Check that no conflicting unit (Conflicts=) still has processes when a unit starts."""

@@ -14,8 +14,8 @@ from simtest.obstacles import prevent_starts
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import DevicesLoaded
-from synod.engine.protocol.requests import ConfirmOff, Drain, StartUnits, StopUnits
-from synod.model.commands import Desired, RequestedRole
+from synod.engine.protocol.requests import Commit, ConfirmOff, Drain, StartUnits, StopUnits
+from synod.model.commands import Desired, ReportUnnamed, RequestedRole
 from synod.model.placement import Share
 from synod.sim.machine.bus import BusError
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
@@ -234,6 +234,13 @@ def agent_restarts_while_another_node_hangs() -> None:
     world["e"].hang_kernel(10 * SEC)
     world["b"].kill_agent()
     world.run(5 * SEC)
+
+
+def late_reports_about_an_instance() -> None:
+    world = cluster(spec("job@1"))
+    systemctl(world, "a", "start", "job@1")
+    for name in world.machines:
+        world.wait(world.synodctl(name, Commit(command=ReportUnnamed(node=name, unnamed=(u("job@1"),)))))
 
 
 def stop_without_a_quorum_that_others_overtake() -> None:
