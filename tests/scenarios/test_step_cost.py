@@ -14,23 +14,35 @@ from synod.config.terms import parse_condition
 from synod.engine.cluster.planning import SLICES_PER_PIECE
 from synod.engine.cluster.replica import Replica
 from synod.engine.context.budget import UNITS_MAX
-from synod.engine.protocol.effects import Effect, RemoveGrant, RemoveLease, RunJob, Send, WriteGrant
+from synod.engine.protocol.effects import (
+    Effect,
+    MarkStop,
+    RemoveGrant,
+    RemoveLease,
+    RunJob,
+    Send,
+    WriteGrant,
+    WriteSavedState,
+)
 from synod.engine.protocol.events import Event
 from synod.engine.protocol.messages import Announce
 from synod.engine.protocol.requests import (
     AttributeRequest,
     Commit,
+    Drain,
     KeepToken,
     Request,
     StartUnits,
     StopUnits,
+    TicketRequest,
 )
 from synod.log.protocol.effects import Persist
-from synod.model.commands import Plan, RestoreDesired
+from synod.model.commands import Plan, RestoreDesired, TicketVerb
 from synod.model.encoding import decode_command
 from synod.model.ocf import SetOcfAttribute
 from synod.model.placement import Share, Spread
 from synod.model.spec import UnitSpec
+from synod.planner.units.placer import Placer
 from synod.sim.machine.machine import Machine
 from tests.scenarios.helpers import MSEC, SEC, becomes, behave, node_of, on, spec, synodctl, u, where
 
@@ -147,6 +159,25 @@ def costs(units: int) -> dict[str, int]:
 def test_an_entry_costs_the_same_among_many_units() -> None:
     few, many = costs(5), costs(200)
     assert {name: round(many[name] / few[name], 1) for name in ENTRIES if many[name] > 1.1 * few[name]} == {}
+
+
+def test_a_ticket_visits_no_preference_of_other_units() -> None:
+    def cost(preferences: int) -> int:
+        prefer = " ".join(f"rack={number}:1" for number in range(preferences))
+        world = formed((spec(f"u{number}", prefer=prefer) for number in range(100)), nodes="b")
+        return lines_of(world, lambda: ask(world, TicketRequest(ticket="north", verb=TicketVerb.GRANT)))
+
+    assert cost(5) <= 1.1 * cost(0)
+
+
+def test_a_plan_that_places_nothing_sets_up_no_placer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The setup visits every unit that has Uses=, and a pass over all units has many pieces."""
+    world = formed((spec(f"u{number}", uses="memory:1") for number in range(20)), 1)
+    set_up, placers = Placer.__init__, list[Placer]()
+    monkeypatch.setattr(Placer, "__init__", lambda self, *given: placers.append(set_up(self, *given)))
+    ask(world, Drain(node=C, is_drained=True))
+    world.run(SEC)
+    assert placers == []
 
 
 def test_a_large_state_has_fewer_checksums(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -287,6 +318,21 @@ def test_no_start_job_is_skipped_because_its_unit_is_postponed() -> None:
     calls = [world.systemctl(C, "start", u(name)) for name in names]
     for name, call in zip(names, calls, strict=True):
         assert (world.wait(call).status, where(world, name)) == (0, "c")
+
+
+def test_the_cause_of_a_stop_is_saved_with_its_mark() -> None:
+    """The next agent would otherwise find a stop of the cluster, but not the provider to wait for."""
+    names = [f"u{number}" for number in range(5)]
+    users = (on(name, "b", requires="db", after="db", instances=None) for name in names)
+    world = formed([on("db", "c"), *users], 1)
+    for name in names:
+        assert world.wait(world.systemctl(B, "start", u(name))).status == 0
+    world.run(SEC)
+    steps = record_steps(world)
+    world.systemctl(C, "stop", u("db"))
+    world.run(SEC)
+    first = next(effects for name, effects in steps if name == B and count(effects, MarkStop))
+    assert count(first, MarkStop) == count(first, WriteSavedState) == len(names)
 
 
 def test_units_that_affect_each_other_come_to_rest() -> None:

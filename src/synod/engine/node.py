@@ -453,7 +453,7 @@ class Node:
         components.pending_starts.reconcile(around)
         if self.view.is_current:
             components.stop_requests.resume(around)
-            for unit in touched:
+            for unit in around:
                 # Check for an exit before the controller can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
             components.disks.reconcile(around, is_quorate=self.log_core.quorate)
@@ -481,6 +481,8 @@ class Node:
         view = self.view
         if view.must_stop_for_lease(unit) or self._components.start_requests.waiters.is_awaited(unit):
             return True
+        if view.jobs.is_own_stop(unit):
+            return True  # its controller saves the cause of the stop, which the next agent needs
         if self._was_complete:
             return False
         # The peers take this node's first announcement as the truth about all of its units.
@@ -580,7 +582,7 @@ class Node:
         testers = self.view.testers_of(change.attributes)
         nodes = change.nodes if change.is_about_nodes else ()
         self.view.set_rows_changed(state.rows if nodes else (*change.units, *change.offered, *testers))
-        components.replica.state_changed()
+        components.replica.state_changed((command, change))
         components.lease_need.note_locks()
         self._compaction.applied(command, change)
         components.reporter.applied(command, change)

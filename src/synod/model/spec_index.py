@@ -113,7 +113,7 @@ class Edges:
     judged_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
     """Units that list the key in PreferWith= or PreferApart=."""
 
-    # The remaining indexes may hold all units, so they are not kept sorted. No entry depends on them.
+    # The remaining indexes may hold all units, so they are not kept sorted. No entry uses their order.
     tested_by: dict[str, dict[UnitName, None]] = field(default_factory=dict)
     """For each attribute of nodes, the units that have it in ``UnitSpec.attributes``."""
     sized: dict[UnitName, None] = field(default_factory=dict)

@@ -204,7 +204,7 @@ class ClusterState:
         self.applied = index
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
-            change = with_nodes(change, nodes, self.rows)
+            change = with_nodes(change, nodes, self.rows, self.edges)
         is_minor = isinstance(command, SiteCommand | OcfCommand) and not (change.units or change.nodes)
         if not change.refusal and not is_minor and not isinstance(command, _NoInputOfPlans):
             self.revision = index

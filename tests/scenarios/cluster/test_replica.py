@@ -4,6 +4,9 @@
 The simulator has no degraded mode, and reports the error that ends such an agent as a violation of I5.
 """
 
+import hashlib
+from collections import Counter
+
 import pytest
 
 from simtest.core.violation import ViolationError
@@ -18,8 +21,10 @@ from synod.engine.protocol.effects import Report
 from synod.engine.protocol.messages import StateChecksum
 from synod.engine.protocol.requests import AttributeRequest
 from synod.engine.status import cluster as status
+from synod.model import snapshot
 from synod.model.commands import RequestedRole
-from synod.model.rows import Row
+from synod.model.job_notes import JobNote, NoteJobs
+from synod.model.rows import NodeRow, Row
 from tests.scenarios.helpers import DB, SEC, cluster, node_of, said, synodctl, u
 
 
@@ -136,6 +141,26 @@ def test_a_large_state_is_encoded_in_several_steps() -> None:
     assert (replica.deadline, view.outbox.take()) == (SLICE_USEC, ())
     replica.tick()
     assert (replica.deadline, len(view.outbox.take())) == (SLICE_USEC, 1), "only the comparison is left"
+
+
+def test_a_busy_log_spreads_the_encoding_over_entries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The checksum is still that of the whole state, which the earlier release computes in one step."""
+    view = NodeView(me=NodeName("a"), boot="b", agent=1, is_booting=False)
+    view.share_peers({NodeName("b"): None}, {})
+    view.set_registered(is_registered=True)
+    state, replica = view.state, Replica(view, lambda: None)
+    state.rows.update((u(f"u{n}"), Row(unit=u(f"u{n}"))) for n in range(4 * ROWS_MAX))
+    state.nodes[view.me] = NodeRow(name=view.me, address="a", port=1, fingerprint="f")
+    encode, counts = snapshot._row_out, Counter[int]()
+    monkeypatch.setattr(snapshot, "_row_out", lambda *given: counts.update([index]) or encode(*given))
+    for index in range(1, 2 * BUSY_ENTRIES + 1):
+        command = NoteJobs(node=view.me, unit=u("u0"), note=JobNote(timeout_usec=index))
+        replica.state_changed((command, state.apply(command, index)))
+        if index == BUSY_ENTRIES:
+            state.rows[u("u1")].homes[7] = view.me  # as no entry does
+    assert max(counts.values()) <= ROWS_MAX + 10
+    digest = hashlib.sha256(snapshot.encode_state(state)).digest()
+    assert view.outbox.take()[-1].message == StateChecksum(index=state.applied, digest=digest)
 
 
 def test_a_peer_whose_checksum_keeps_changing_is_logged_once_in_an_interval() -> None:

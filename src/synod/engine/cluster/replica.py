@@ -10,7 +10,7 @@ arrived for IDLE_USEC, and at every BUSY_ENTRIES entries. Both occasions have th
 A large state also needs a pause between two checksums (ROW_USEC).
 
 The checksums bypass the log, so that a leader with a wrong state is outvoted like any other node. Every row
-is encoded anew, because a cached row would hide a change that no entry has made.
+is encoded anew for each checksum, because a cached row would hide a change that no entry has made.
 
 In two tiers, only the mesh is counted. A parent sends its checksum to its children once a majority of the
 mesh has the same checksum, so a child that differs from it has the wrong state.
@@ -40,7 +40,7 @@ IDLE_USEC: Final = Usec(1 * USEC_PER_SEC)
 ROW_USEC: Final = Usec(2 * USEC_PER_MSEC)
 """The least time between two such comparisons, for each row. They then take under 1 % of a processor."""
 BUSY_ENTRIES: Final = 1024
-"""The interval between comparisons in a log that is never idle. These encode all rows in a single step."""
+"""The interval between comparisons in a log that is never idle. The last entries share the encoding."""
 SLICE_USEC: Final = Usec(10 * USEC_PER_MSEC)
 """The pause after encoding ROWS_MAX rows, in which the agent reads its messages."""
 REPORT_USEC: Final = Usec(60 * USEC_PER_SEC)
@@ -83,6 +83,8 @@ class Replica:
         self._leader = leader
         self._applied = 0
         self._encoder = SnapshotEncoder()
+        self._ahead = SnapshotEncoder()
+        """The rows that are already encoded for the next checksum of a busy log."""
         self._checksums: dict[NodeName, StateChecksum] = {}
         """The last checksum of this node and of each peer."""
         self._agreed: StateChecksum | None = None
@@ -113,8 +115,11 @@ class Replica:
             for peer, index in sorted(self._differing.items())
         ]
 
-    def state_changed(self) -> None:
-        """Call this after each entry or snapshot. Raises ReplicaError if this version is too old for it."""
+    def state_changed(self, entry: tuple[Command, Change] | None = None) -> None:
+        """Call this after each entry, with its command and its result, and after each snapshot.
+
+        Raises ReplicaError if this version is too old for the state.
+        """
         view, state = self._view, self._view.state
         if state.level > view.level:
             raise ReplicaError(
@@ -125,8 +130,17 @@ class Replica:
         self._encoder, self._encode_at = SnapshotEncoder(), max(Usec(view.now + IDLE_USEC), self._earliest)
         for peer in [peer for peer in self._differing if peer not in state.nodes]:
             del self._differing[peer]
-        if view.is_registered and before // BUSY_ENTRIES != state.applied // BUSY_ENTRIES:
-            self._publish()
+        if entry is None:
+            self._ahead = SnapshotEncoder()
+        else:
+            self._ahead.applied(*entry)
+        if before // BUSY_ENTRIES != state.applied // BUSY_ENTRIES:
+            ahead, self._ahead = self._ahead, SnapshotEncoder()
+            if view.is_registered:
+                self._encoder = ahead
+                self._publish()
+        elif view.is_registered and -state.applied % BUSY_ENTRIES <= len(state.rows) // ROWS_MAX:
+            self._ahead.prepare(state, ROWS_MAX)
 
     def tick(self) -> None:
         """Compare the last checksum, or encode the next rows of a new one. May raise DivergedError."""

@@ -9,6 +9,7 @@ from synod.model.attributes import SITE, TICKET_PREFIX, is_of_cluster
 from synod.model.commands import Change
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
+from synod.model.spec_index import Edges
 from synod.model.tickets import Ticket
 
 
@@ -25,9 +26,12 @@ def spread_attributes(
     return changed
 
 
-def with_nodes(change: Change, nodes: list[NodeName], rows: Mapping[UnitName, Row]) -> Change:
+def with_nodes(change: Change, nodes: list[NodeName], rows: Mapping[UnitName, Row], edges: Edges) -> Change:
     """Add the result of spread_attributes() to a change, if any unit tests such an attribute."""
-    if nodes and any(row.spec is not None and _tests_cluster(row.spec) for row in rows.values()):
+    specs = (
+        rows[unit].spec for name in filter(is_of_cluster, edges.tested_by) for unit in edges.tested_by[name]
+    )
+    if nodes and any(spec is not None and _tests_cluster(spec) for spec in specs):
         return replace(change, nodes=tuple(dict.fromkeys([*change.nodes, *nodes])))
     return change
 

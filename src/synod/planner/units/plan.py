@@ -220,7 +220,7 @@ class _Draft:
     @property
     def _waiting(self) -> list[Row]:
         if self._rows_waiting is None:
-            self._rows_waiting = waiting(self._placer.sized)
+            self._rows_waiting = waiting(sized(self._state))
         return self._rows_waiting
 
     def consider(self, unit: UnitName) -> None:
