@@ -193,6 +193,7 @@ class History(Checker):
 
         def answered(status: int, result: str) -> None:
             is_committed = not was_up or self._clock.now - begun < UNCOMMITTED_USEC + slack
+            is_committed = is_committed and unit not in self._doubtful  # a reload may have removed the gate
             if verb == "stop":  # a node that is about to lose its lease does not wait for the commit
                 is_committed = is_committed and was_whole and self._is_whole()
             for one in (*sure, *unsure):
