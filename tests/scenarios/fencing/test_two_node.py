@@ -176,3 +176,17 @@ def test_a_fenced_partner_is_no_reason_to_advise_devices(world: CheckedWorld) ->
     world[other(home)].power_cut()
     becomes(world, lambda: voters(world) == (home,), "it goes on alone")
     assert not [one.text for one in world.problems(home) if "give each node a fence device" in one.text]
+
+
+@pytest.mark.parametrize("seed", range(24))
+def test_a_node_that_stops_its_agent_during_the_partners_shutdown_is_not_fenced(seed: int) -> None:
+    """The end of a stream may discard its last message, which tells the partner of the commit."""
+    world = pair(seed)
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    home, spare = world[where(world, "db")], world[other(where(world, "db"))]
+    world.network.delay_usec = 5000
+    home.shut_down(is_reboot=False, others=10 * SEC)
+    world.run(seed % 8 * 1000)
+    spare.stop_agent()
+    world.run(30 * SEC)
+    assert (spare.is_on, spare.boots) == (True, 1)

@@ -28,7 +28,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.transitions import Transitions
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.voters import replaces_voters
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
@@ -61,6 +61,12 @@ NO_QUORUM_TEXT: Final = (
 )
 VOTE_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long the end of a shutdown waits for another node to get its vote; enough for several such changes."""
+LINGER_USEC: Final = Usec(300 * USEC_PER_MSEC)
+"""How long the last voter that a peer needs stays after its agent stop is committed; a heartbeat.
+
+The end of a stream may discard the message that tells the peer of the commit. That peer has no quorum to
+find it out later, and one of two machines would fence this node.
+"""
 FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
 OUTCOME_UNKNOWN_TEXT: Final = "the change was not committed in time; this node may or may not have left"
 
@@ -202,6 +208,7 @@ class Departure:
         self._agent_stop_clients: Final[Clients] = {}
         self._is_unmanaging = False
         """Whether ``unmanaged`` was proposed for the waiting clients."""
+        self._linger_until: Usec | None = None
         self._leave_clients: Final[Clients] = {}
         self._leaving_proposal = 0
         """The number of the pending proposal of ``leaving`` for a leave, or 0."""
@@ -218,6 +225,8 @@ class Departure:
             return None
         tables = (self._shutdown_clients, self._final_clients, self._agent_stop_clients, self._leave_clients)
         first = min(until for clients in tables for until in clients.values())
+        if self._linger_until is not None and self._linger_until > self._view.now:
+            first = min(first, self._linger_until)
         return min(first, self._check_at) if self._leave_clients else first
 
     @property
@@ -361,7 +370,7 @@ class Departure:
             self._final_clients[client] = Usec(view.now + grace + QUORUM_USEC)
         else:
             self._agent_stop_clients[client] = Usec(view.now + AGENT_STOP_USEC)
-            self._is_unmanaging = False
+            self._is_unmanaging, self._linger_until = False, None
 
     def reconcile_agent_stop(self) -> None:
         """Propose ``unmanaged`` for the clients of an agent stop, and reply once the agent may exit."""
@@ -385,7 +394,9 @@ class Departure:
         if view.is_registered and (row is None or row.state is NodeState.UNMANAGED):
             is_releasing = view.is_agent_ending and not self._proposals.is_idle
             is_releasing = is_releasing and (self._is_quorate() or not view.is_quorum_ending)
-            return not (self._is_awaited() or self._must_renew() or is_releasing)
+            self._linger_until = self._linger_until or Usec(view.now + LINGER_USEC)
+            is_lingering = view.now < self._linger_until and view.is_leading and self._peers_that_need_me()
+            return not (self._is_awaited() or self._must_renew() or is_releasing or is_lingering)
         # With an expiring lease, a disarmed watchdog means that all exclusive units have stopped.
         if view.must_stop_exclusive or (view.is_alone and view.keeps_grants):
             return True
