@@ -30,3 +30,13 @@ async def test_a_refused_start_of_a_check_is_repeated(systemd, manager, eventual
     systemd.errors.clear()
     await eventually(lambda: check.active == "active")
     assert caplog.text.count("Cannot start the health check") == 1
+
+
+async def test_a_check_that_starts_after_the_stop_of_its_unit_is_stopped(systemd, manager, eventually):  # noqa: F811
+    unit = systemd.add(DB, active="active", sub="running")
+    check = systemd.add(CHECK)
+    manager.watch(DB)
+    await eventually(lambda: manager.last_state(DB))
+    unit.active, unit.sub = "inactive", "dead"  # its signal has yet to arrive
+    HealthChecks(manager).load([UnitSpec(unit=DB, health_check="/bin/true")])
+    await eventually(lambda: systemd.count("StopUnit") and check.active == "inactive")

@@ -19,6 +19,7 @@ from synod.config.terms import split_command
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
 from synod.model.spec import UnitSpec
+from synod.model.unit_state import DOWN_STATES
 
 RETRY_SEC: Final = 5.0
 """The pause after PID 1 has refused the start of a check; half of the default interval of checks."""
@@ -63,9 +64,14 @@ class HealthChecks:
         self._retrying.remove(unit)
 
     async def _request(self, unit: UnitName) -> SynodError | None:
+        check = UnitName(f"synod-health@{unit}.service")
         try:
             # Job mode "fail" keeps the start from replacing a stop job that the unit has just propagated.
-            await self._manager.start_unit(UnitName(f"synod-health@{unit}.service"), "fail")
+            await self._manager.start_unit(check, "fail")
+            # A stop that was enqueued before this start has not reached the check, which would stay for ever.
+            if (await self._manager.fresh_state(unit)).active_state in DOWN_STATES:
+                await self._manager.stop_unit(check)
+                self.reconcile(unit)  # it may be up again by now
         except SynodError as error:
             return error
         return None
