@@ -274,6 +274,12 @@ faults-pair: containers host deb ## play the table of synod-quorum(7): each faul
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.pair --rows "$(ROWS)" --kinds "$(KINDS)" --release $(RELEASE) \
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-pair
 
+OPERATIONS := 100000
+.PHONY: faults-endurance
+faults-endurance: host deb ## check that agents and monitors do not grow during OPERATIONS=100000 operations (15 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.endurance --operations $(OPERATIONS) --deb $(BUILD)/synod_*_all.deb \
+		--output $(BUILD)/faults-endurance
+
 LOG_FAULTS := 85
 faults-log: host ## inject LOG_FAULTS=85 faults into the log alone, built-in and etcd, and check the clients' histories (16 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.log --runs $(LOG_FAULTS) --output $(BUILD)/faults-log

@@ -55,7 +55,11 @@ class Usage:
 
     def agent(self) -> int:
         """Return the oldest process of synod.service."""
-        return min((pid for pid, unit in self.units().items() if unit == "synod.service"), key=_start_ticks)
+        return self.oldest("synod.service")
+
+    def oldest(self, service: str) -> int:
+        """Return the oldest process of a service. Raises ValueError if it has none."""
+        return min((pid for pid, unit in self.units().items() if unit == service), key=_start_ticks)
 
 
 def process_cpu_sec(pid: int) -> float:
