@@ -68,7 +68,7 @@ class HealthChecks:
         try:
             # Job mode "fail" keeps the start from replacing a stop job that the unit has just propagated.
             await self._manager.start_unit(check, "fail")
-            # A stop that was enqueued before this start has not reached the check, which would stay for ever.
+            # A stop that was enqueued before this start has not reached the check.
             if (await self._manager.fresh_state(unit)).active_state in DOWN_STATES:
                 await self._manager.stop_unit(check)
                 self.reconcile(unit)  # it may be up again by now
