@@ -31,7 +31,8 @@ class Host:
         for name in ("usr/lib/ocf/lib", "usr/lib/ocf/resource.d/heartbeat"):
             (root / name).symlink_to(f"/{name}")
         (programs := root / "usr/lib/synod").mkdir()
-        (programs / "synod-stub").symlink_to(ROOT / "libexec/synod-stub")
+        for name in ("synod-stub", "synod-clone-stub"):
+            (programs / name).symlink_to(ROOT / "libexec" / name)
         (programs / "synod-ocf").write_text(
             f"#!{sys.executable} -BS\nimport sys\nsys.path.append({str(SRC)!r})\n"
             "from synod.ocf.main import main\nsys.exit(main())\n"
@@ -59,10 +60,10 @@ class Host:
     def actions(self) -> str:
         return " ".join((self.root / "actions").read_text().split())
 
-    def begin(self, verb: str, **variables: str) -> subprocess.Popen[str]:
+    def begin(self, verb: str, unit: str = UNIT, **variables: str) -> subprocess.Popen[str]:
         variables |= dict.fromkeys(("SYNOD_ROOT", "HA_RSCTMP", "CREDENTIALS_DIRECTORY"), str(self.root))
         variables |= {"PATH": os.defpath}
-        argv = (self.root / "usr/lib/synod/synod-ocf", verb, UNIT)
+        argv = (self.root / "usr/lib/synod/synod-ocf", verb, unit)
         self.children.append(
             subprocess.Popen(
                 argv,

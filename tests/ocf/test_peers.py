@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Simulates a clone: the runners' machines and the replicated state, with all steps in a random order.
 
-No timeout expires, so an instance that waits for another one in vain fails the test.
+No timeout expires, so an instance that waits for another one in vain fails the test. A machine that
+could rest is often replaced by a new one.
 """
 
 from dataclasses import replace
@@ -24,6 +25,10 @@ TIMING = Timing(start_usec=1, stop_usec=1, monitor_usec=1, interval_usec=None, p
 MONITOR_AFTER = {"start": 0, "promote": 8, "demote": 0, "stop": 7}
 
 
+def machine_of(node):
+    return Lifecycle(TIMING, is_managed=True, node=node, is_promotable=True, notifies=True)
+
+
 class Clone:
     def __init__(self, seed):
         self.random, self.log, self.now = Random(seed), clone_log(), 0
@@ -35,14 +40,15 @@ class Clone:
         self.run()
 
     def start(self, node, first=Request.START, code=7):
-        self.machines[node] = Lifecycle(
-            TIMING, is_managed=True, node=node, is_promotable=True, notifies=True
-        )
+        self.machines[node] = machine_of(node)
         self.codes[node], self.views[node] = code, None
         self.feed(node, first)
 
     def feed(self, node, event):
         self.now += 1
+        if (resting := self.machines[node].rest()) and self.random.random() < 0.5:
+            self.machines[node] = machine_of(node)
+            assert not self.machines[node].step(resting[0], self.now)
         for effect in self.machines[node].step(event, self.now):
             match effect:
                 case Run():

@@ -6,7 +6,7 @@ their environment, and main.py is the program. peers.py and agent_link.py connec
 clone, and requests.py has the commands of the role's unit. metadata.py belongs to ``synodctl verify``.
 drbd/ is a program of its own, which DRBD and the runner call.
 
-Each start and each resource with peers has a process of its own, so the runner imports neither asyncio nor a
-library. synod.monitor takes over the other resources after their start.
+Each start, and each event of a resource with peers, has a process of its own, so the runner imports neither
+asyncio nor a library. rest.py has what lasts between them. synod.monitor takes over the other resources.
 Source: OCF Resource Agent API 1.1.
 """

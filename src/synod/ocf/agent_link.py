@@ -19,13 +19,16 @@ _REPLY_SEC: Final = 1
 class AgentLink:
     """Sends each Report on a new connection, and repeats the last one to the next agent."""
 
-    def __init__(self, path: Path, unit: str) -> None:
+    def __init__(self, path: Path, unit: str, view: View | None = None) -> None:
+        """``view`` is the last one of an earlier runner."""
         self._path = path
         self._unit = unit
         self._connection: Connection | None = None
         self._report = Report()
-        self._view: View | None = None
+        self._view = view
         self._taken: View | None = None
+        self.lines = (b"", b"")
+        """The last request, and the last line of its reply."""
         self.deadline: Usec | None = None
         """When take_view() connects again."""
 
@@ -47,6 +50,7 @@ class AgentLink:
         request = encode_request(
             "ocf-report", {"resource": split_name(self._unit).instance, "report": asdict(report)}
         )
+        self.lines = (request, b"")
         try:
             self._connection = Connection(request, 0, str(self._path))
         except OSError:
@@ -60,6 +64,7 @@ class AgentLink:
             try:
                 if lines := self._connection.receive():
                     self._view = parse_view(json.loads(lines[-1]))
+                    self.lines = (self.lines[0], lines[-1])
             except BlockingIOError:
                 pass
             except (OSError, KeyError):  # the final reply of a degraded agent is no view

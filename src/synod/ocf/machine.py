@@ -37,6 +37,7 @@ from synod.ocf.protocol import (
     PlainEffect,
     Reply,
     Request,
+    Rest,
     Run,
     Status,
     Unhealthy,
@@ -179,12 +180,36 @@ class Lifecycle:
         """Handle one event and return its effects."""
         self._effects, self._now = [], now
         report = None if self.state is State.NEW else self._peers.report
+        report = event.report if isinstance(event, Rest) else report
         self._handle(event)
         while self._run is None and self._advance():
             pass
         if self._has_peers and self._peers.report != report:
             self._effects.insert(0, self._peers.assign_serial(now))
         return tuple(self._effects)
+
+    def rest(self) -> tuple[Rest, Run] | None:
+        """Return the state and the recurring monitor, if only that monitor is due until the next event.
+
+        An instance without an agent or a quorum does not rest, because its demotion may soon be urgent.
+        """
+        report, view, code = self._peers.report, self._peers.view, self._last_monitor
+        role = Role.PROMOTED if self._should_be_promoted else Role.UNPROMOTED
+        is_healthy = report.role is role and not report.has_failed and code in _HEALTHY[role]
+        is_committed = view is not None and view.is_current and view.serial == report.serial
+        if self.state is not State.IDLE or self._requests or code is None or not is_healthy:
+            return None
+        if self._has_peers and not is_committed:
+            return None
+        rest = Rest(
+            report=report,
+            view=view,
+            shown=self._shown,
+            code=code,
+            monitored_at=self._monitored_at,
+            interval_usec=self._interval_usec,
+        )
+        return rest, self._completed(self._monitor())
 
     @property
     def _role(self) -> Role:
@@ -200,15 +225,18 @@ class Lifecycle:
             self._effects.append(PlainEffect.KILL)
         self.state, self._run, self.deadline = TRANSITIONS.next(self.state, cause), run, None
         if run is not None:
-            meta: dict[str, str] = {}
-            if self._clone_max:
-                view = self._peers.view
-                meta["clone_max"] = str(view.clone_max if view and view.is_current else self._clone_max)
-            if self._is_promotable and run.interval_usec:
-                meta["role"] = "Master" if self._should_be_promoted else "Slave"
-            is_ending = self._is_ending or self._goal is Request.STOP
-            self._effects.append(replace(run, meta=tuple(meta.items()), is_ending=is_ending))
+            self._effects.append(self._completed(run))
             self.deadline = Usec(self._now + run.timeout_usec)
+
+    def _completed(self, run: Run) -> Run:
+        meta: dict[str, str] = {}
+        if self._clone_max:
+            view = self._peers.view
+            meta["clone_max"] = str(view.clone_max if view and view.is_current else self._clone_max)
+        if self._is_promotable and run.interval_usec:
+            meta["role"] = "Master" if self._should_be_promoted else "Slave"
+        is_ending = self._is_ending or self._goal is Request.STOP
+        return replace(run, meta=tuple(meta.items()), is_ending=is_ending)
 
     # Events
 
@@ -218,6 +246,8 @@ class Lifecycle:
                 self._peers.view = event
             case Finished():
                 self._finish(event)
+            case Rest():
+                self._wake(event)
             case Request.TICK:
                 if self._run is not None and self.deadline is not None and self.deadline <= self._now:
                     self._effects.append(PlainEffect.KILL)
@@ -235,6 +265,18 @@ class Lifecycle:
                 self._demote()
             case _:
                 self._requests += (event,)
+
+    def _wake(self, rest: Rest) -> None:
+        self._peers.report, self._peers.view = rest.report, rest.view
+        self._should_be_promoted = rest.report.role is Role.PROMOTED
+        self._shown, self._last_monitor = rest.shown, rest.code
+        # The monitors keep their rhythm, so that frequent events cannot put them off for ever.
+        self._monitored_at = Usec(self._now - (self._now - rest.monitored_at) % (rest.interval_usec or 1))
+        self._go(Input.DONE)
+        if rest.result is not None:
+            self._go(Input.MONITOR)
+            self._run = self._monitor()
+            self._finish(rest.result)
 
     def _stop(self) -> None:
         self._goal = Request.STOP

@@ -5,6 +5,8 @@ Usage:
     synod-ocf run UNIT      start the resource, have it monitored, and stop it at SIGTERM
     synod-ocf finish UNIT SAVED OUTPUT WRITER
                             stop the resource of a stub that has no monitor; the numbers are its descriptors
+    synod-ocf wake UNIT SAVED OUTPUT WRITER LISTENER REST STOP [STATUS ERRNO REASON]
+                            continue for synod-clone-stub, perhaps with the end of its monitor action
     synod-ocf reload UNIT   have the runner reload the resource
     synod-ocf stop UNIT     stop a resource that its runner has left behind
     synod-ocf repeat UNIT   repeat the failed stop of a resource, and the failed demotion of its role
@@ -25,9 +27,9 @@ from synod.base.ids import is_unit_name
 from synod.config.ocf import is_resource, is_role, role_of
 from synod.early.standard_streams import ensure_standard_streams
 from synod.host.paths import Paths
-from synod.ocf import handover, requests, saved
+from synod.ocf import handover, requests, rest, saved
 from synod.ocf.actions import log
-from synod.ocf.protocol import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Request
+from synod.ocf.protocol import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Exit, Request
 from synod.ocf.runner import TERMINATING, Runner, show
 
 USAGE: Final = "usage: synod-ocf run|reload|stop|repeat|promote|demote UNIT; see synod-ocf@.service(8)"
@@ -44,6 +46,8 @@ def main() -> int:
         case ["promote" | "demote" as verb, unit] if is_unit_name(unit) and is_role(unit):
             paths = Paths.from_environment()
         case ["finish" as verb, unit, *numbers] if len(numbers) == 3 and all(map(str.isdecimal, numbers)):
+            paths = Paths.from_environment()
+        case ["wake" as verb, unit, *words] if len(words) in (6, 9) and all(map(str.isdecimal, words[:6])):
             paths = Paths.from_environment()
         case _:
             log(USAGE)
@@ -81,22 +85,34 @@ def _run(unit: str, paths: Paths, terminated: int) -> int:
         show(f"{agent.file}:{agent.line}: {agent.value} {saved.NOT_INSTALLED_TEXT}", is_problem=True)
         return NOT_INSTALLED
     saved.write(paths.resource_saved(unit), resource)
-    return _drive(Runner(unit, resource, paths, terminated), handover.begin(unit, paths), unit, paths)
+    return _end(Runner(unit, resource, paths, terminated).run(handover.begin(unit, paths)), unit, paths)
 
 
 def _stop(unit: str, paths: Paths, terminated: int) -> int:
     resource = saved.read(paths.resource_saved(unit))
     if resource is None:
         return SUCCESS
-    return _drive(Runner(unit, resource, paths, terminated), Request.STOP, unit, paths)
+    return _end(Runner(unit, resource, paths, terminated).run(Request.STOP), unit, paths)
+
+
+def _inherit(unit: str, paths: Paths, numbers: list[str]) -> tuple[saved.Saved, list[int]]:
+    """Take the descriptors of a stub. Return the resource from the first, and the others."""
+    file, *others = map(int, numbers)
+    for one in (file, *others):
+        os.set_inheritable(one, False)
+    return saved.parse(os.pread(file, os.fstat(file).st_size, 0), paths.resource_saved(unit)), others
 
 
 def _finish(unit: str, paths: Paths, terminated: int) -> int:
-    file, output, writer = map(int, sys.argv[3:])
-    for one in (file, output, writer):
-        os.set_inheritable(one, False)
-    resource = saved.parse(os.pread(file, os.fstat(file).st_size, 0), paths.resource_saved(unit))
-    return _drive(Runner(unit, resource, paths, terminated, (output, writer)), Request.STOP, unit, paths)
+    resource, (output, writer) = _inherit(unit, paths, sys.argv[3:])
+    return _end(Runner(unit, resource, paths, terminated, (output, writer)).run(Request.STOP), unit, paths)
+
+
+def _wake(unit: str, paths: Paths, terminated: int) -> int:
+    resource, (output, writer, listener, file, stop) = _inherit(unit, paths, sys.argv[3:9])
+    state = rest.read(file, resource, sys.argv[9:])
+    runner = Runner(unit, resource, paths, terminated, (output, writer), is_managed=state.view is not None)
+    return _end(runner.wake(state, listener, file, stop), unit, paths)
 
 
 def _repeat(unit: str, paths: Paths, terminated: int) -> int:
@@ -113,8 +129,9 @@ def _repeat(unit: str, paths: Paths, terminated: int) -> int:
     return SUCCESS
 
 
-def _drive(runner: Runner, first: Request, unit: str, paths: Paths) -> int:
-    end = runner.run(first)
+def _end(end: Exit | None, unit: str, paths: Paths) -> int:
+    if end is None:
+        return SUCCESS
     paths.resource_socket(unit).unlink(missing_ok=True)
     if end.is_stopped:
         paths.resource_saved(unit).unlink(missing_ok=True)
@@ -123,4 +140,4 @@ def _drive(runner: Runner, first: Request, unit: str, paths: Paths) -> int:
     return end.status
 
 
-_COMMANDS: Final = {"run": _run, "stop": _stop, "finish": _finish, "repeat": _repeat}
+_COMMANDS: Final = {"run": _run, "stop": _stop, "finish": _finish, "wake": _wake, "repeat": _repeat}

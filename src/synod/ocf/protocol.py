@@ -112,5 +112,21 @@ class Exit:
     is_stopped: bool
 
 
-Event = Request | Finished | View
+@dataclass(frozen=True, kw_only=True)
+class Rest:
+    """All that a machine knows of a healthy instance without work. As a first event, it continues there."""
+
+    report: Report
+    view: View | None
+    """None outside of a cluster."""
+    shown: Status
+    code: int
+    """The exit code of the last monitor."""
+    monitored_at: Usec
+    interval_usec: Usec | None
+    result: Finished | None = None
+    """The end of a later monitor, if that had another code."""
+
+
+Event = Request | Finished | View | Rest
 Effect = Run | PlainEffect | Status | Unhealthy | Reply | Report | Exit
