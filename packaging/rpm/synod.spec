@@ -155,6 +155,9 @@ if [ $1 -eq 0 ]; then
     %{programs}/synod-removal check || exit 1
 fi
 %systemd_preun synod.target synod.service
+if [ $1 -eq 0 ] && [ -d /run/systemd/system ]; then
+    systemctl stop 'synod-health@*' || : # the check of a per-node unit would start the monitor again
+fi
 units=$(%{programs}/synod-removal list-units)
 %systemd_preun $units
 

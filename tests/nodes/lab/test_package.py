@@ -224,9 +224,22 @@ def test_removal_is_refused_while_the_watchdog_is_armed(lab: Lab) -> None:
     assert "synod: not removed: the watchdog of this node is armed" in done.stderr + done.stdout
 
 
+def test_removal_is_refused_while_a_unit_needs_the_package_for_its_stop(lab: Lab) -> None:
+    unit, agent = "synod-ocf@flag.service", "/usr/lib/ocf/resource.d/test/Flag"
+    cases = "start) touch /run/flag;; stop) rm /run/flag;; monitor) [ -e /run/flag ] || exit 7;;"
+    lab.write("node1", agent, f"#!/bin/sh\ncase $1 in {cases} esac\n")
+    lab.write("node1", f"/run/systemd/system/{unit}.d/test.conf", "[X-OCF]\nAgent=ocf:test:Flag\n")
+    shell(lab, f"chmod +x {agent} && systemctl daemon-reload && systemctl start {unit}")
+    done = shell(lab, "apt-get remove --yes synod", check=False)
+    assert f"synod: not removed: '{unit}' could not be stopped afterwards" in done.stderr + done.stdout
+    shell(lab, f"test -e /run/flag && systemctl stop {unit} && test ! -e /run/flag")
+
+
 def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
+    check = "synod-health@dbus.service.service"
+    shell(lab, f"systemctl start {check} synod-monitor.service")
     shell(lab, "touch /var/lib/synod/something; apt-get remove --yes synod")
-    for unit in ("synod.service", "synod-watchdog.service"):
+    for unit in ("synod.service", "synod-watchdog.service", "synod-monitor.service", check):
         assert shell(lab, f"systemctl is-active {unit}", check=False).stdout == "inactive\n"
     left = shell(lab, "ls /var/lib/synod; ls -d /usr/lib/synod/synodd /usr/bin/synodctl", check=False)
     assert left.stdout == "something\n"
