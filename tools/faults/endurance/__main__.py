@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make faults-endurance``: looks for leaks of memory and descriptors in the agents and the monitors.
 
-Each round has 250 operations: it starts and stops a new template instance, moves an address, an OCF resource
-or a checked service, and changes attributes and queries the state meanwhile. Caches and the log fill in the
-first half. So the peak of the last quarter is compared with the peak of the second.
+Each round has 1,000 operations: it starts and stops 20 new template instances, moves an address, an OCF
+resource and a checked service, and changes attributes and queries the state meanwhile. The log, the caches
+and the histories of jobs and events fill in the first half. So the peak of the last quarter is compared with
+the peak of the second.
 
 The exit status is 1 if a process has grown or was replaced.
 """
@@ -22,7 +23,8 @@ from harness.cluster import NODES, Cluster, boot, join_all
 from harness.results import last_line, table
 from synod.base.errors import SynodError
 
-_ROUND: Final = 250
+_ROUND: Final = 1000
+_INSTANCES: Final = 20
 _QUERY_EVERY: Final = 8
 _GROWTH_MAX: Final = 1.03
 """For 50 MB and 50,000 operations, that is 30 bytes each."""
@@ -72,7 +74,7 @@ def main() -> int:
 
 
 def _run(options: argparse.Namespace) -> int:
-    begin, rounds = time.monotonic(), max(options.operations // _ROUND, 12)
+    begin, rounds = time.monotonic(), max(options.operations // _ROUND, 5)
     series: dict[tuple[str, str], list[Sample]] = {}
     with boot("end", release=options.release, deb=options.deb) as cluster, ThreadPoolExecutor(1) as pool:
         _install(cluster)
@@ -80,10 +82,10 @@ def _run(options: argparse.Namespace) -> int:
             jobs = pool.submit(_run_jobs, cluster, number)
             _change_and_query(cluster, number)
             jobs.result()
-            if number >= 2 * len(_MOVED):  # each node has had each unit, and so has a monitor
+            if number:  # each node has had each unit, and so has a monitor
                 for key, sample in _sample(cluster).items():
                     series.setdefault(key, []).append(sample)
-            if (number + 1) % 20 == 0:
+            if (number + 1) % 5 == 0:
                 sizes = "  ".join(f"{one[-1].megabytes:5.1f} MB" for one in series.values())
                 print(f"{(number + 1) * _ROUND:7} {time.monotonic() - begin:5.0f} s  {sizes}", flush=True)
     return _report(series, rounds * _ROUND)
@@ -103,10 +105,12 @@ def _do(cluster: Cluster, node: str, method: str, /, **params: object) -> None:
 
 
 def _run_jobs(cluster: Cluster, number: int) -> None:
-    node, instance, unit = _HOMES[number % 2], f"job@{number}.service", _MOVED[number % len(_MOVED)]
-    cluster.ok(node, "systemctl", "start", instance)
-    _do(cluster, node, "stop", unit=instance, wait=True)
-    _do(cluster, node, "move", unit=unit, wait=True)
+    node, instances = _HOMES[number % 2], [f"job@{number}-{one}.service" for one in range(_INSTANCES)]
+    cluster.ok(node, "systemctl", "start", *instances)
+    for unit in instances:
+        _do(cluster, node, "stop", unit=unit, wait=True)
+    for unit in _MOVED:
+        _do(cluster, node, "move", unit=unit, wait=True)
 
 
 def _change_and_query(cluster: Cluster, number: int) -> None:
@@ -116,7 +120,7 @@ def _change_and_query(cluster: Cluster, number: int) -> None:
         ("show", {"unit": _MOVED[0]}),
         ("why", {"unit": _MOVED[1]}),
     )
-    for step in range(_ROUND - 3):
+    for step in range(_ROUND - 2 * _INSTANCES - len(_MOVED)):
         node = NODES[step % len(NODES)]
         if step % _QUERY_EVERY:
             _do(cluster, node, "set-attribute", node=node, name="load", value=str(number * _ROUND + step))
