@@ -13,7 +13,7 @@ import pytest
 
 from synod.base.ocf import Report
 from synod.config.ocf import Timing
-from synod.model.commands import NodeState, SetAttribute, SetNode
+from synod.model.commands import NodeState, Observation, Observe, SetAttribute, SetNode
 from synod.model.ocf import ReportInstance
 from synod.model.snapshot import decode_state, encode_state
 from synod.ocf.machine import Lifecycle, State
@@ -174,6 +174,30 @@ def test_the_first_election_waits_for_an_instance_that_recovers_from_a_crash(see
     while not clone.log.state.nodes["b"].attribute("ready-db"):
         clone.run(1)
     assert clone.log.state.nodes["a"].attribute("ready-db")
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_the_first_election_waits_for_a_unit_whose_runner_has_yet_to_report(has_failed):
+    clone, unit = Clone(0), "synod-ocf@db.service"
+    for node in "abc":
+        clone.ask(node, Request.STOP)
+    clone.log.start(unit)
+
+    def observe(active):
+        seen = Observation(unit=unit, active=active)
+        assert not clone.log.add(Observe(node="a", observations=(seen,), applied=clone.log.index)).refusal
+
+    observe("activating")
+    clone.start("b")
+    with pytest.raises(AssertionError):  # b is not idle
+        clone.run()
+    assert not clone.log.state.nodes["b"].attribute("ready-db")
+    if has_failed:
+        observe("failed")
+    else:
+        clone.start("a")
+    clone.run()
+    assert clone.log.state.nodes["b"].attribute("ready-db")
 
 
 @pytest.mark.parametrize("seed", range(20))

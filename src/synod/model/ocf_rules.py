@@ -117,8 +117,9 @@ class ResourceRules:
 
     def view(self, node: str) -> View:
         """Return the view of the instance on a node. The caller sets ``is_current``."""
+        members = self.members(node)
         view = View(
-            members=self.members(node),
+            members=replace(members, starting=tuple(sorted({*members.starting, *self._unreported(node)}))),
             clone_max=self.clone_max(),
             promoted_elsewhere=self._promoted_elsewhere(node),
         )
@@ -136,6 +137,25 @@ class ResourceRules:
             number=number,
             notification=notification,
         )
+
+    def _unreported(self, node: str) -> list[NodeName]:
+        """List the other nodes where the unit is starting, but its runner has not reported yet.
+
+        Their scores count for the first promotion too. With Serialize=, they would wait for this instance.
+        """
+        spec = self._row.spec
+        if spec is None or spec.serialize:
+            return []
+        running = {one.node for one in self._present(node) if one.report.role is not Role.STOPPED}
+        starting = (name for name, state in self._row.observed.items() if state == "activating")
+        others = (name for name in starting if name != node and name not in running)
+        return [
+            name
+            for name in others
+            if self._nodes[name].may_be_granted
+            and not barred(spec, self._nodes[name])
+            and (self._row.is_per_node or self._row.grant_on(name) is not None)
+        ]
 
     def _present(self, node: str) -> list[Instance]:
         # The unit's state covers a runner that has ended while its node had no agent.
