@@ -48,6 +48,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "fence_disk": "/run/synod-fence-disk",
         "fence_disk_armed": "/run/synod-fence/disk-armed",
         "fence_disk_settled": "/run/synod-fence-disk/settled",
+        "fence_disk_warning": "/run/synod-fence-disk/warning",
         "fence_disk_socket": "/run/synod-fence-disk/socket",
         "keys": "/var/lib/synod/tls",
         "push_trigger": "/run/synod/push-trigger",

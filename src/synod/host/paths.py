@@ -206,6 +206,11 @@ class Paths:
         return self.fence_disk / "settled"
 
     @property
+    def fence_disk_warning(self) -> Path:
+        """A line about the disks that the service cannot watch; empty or missing if there are none."""
+        return self.fence_disk / "warning"
+
+    @property
     def fence_disk_armed(self) -> Path:
         """The boot for which that service has started a watchdog. It outlasts the service."""
         return self.root / "run/synod-fence/disk-armed"

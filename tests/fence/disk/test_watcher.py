@@ -80,3 +80,10 @@ def test_a_lost_mark_returns_only_after_a_later_renewal(node: Node) -> None:
     node.renewed_at = node.now
     node.read_later(*DISKS)
     assert node.read_later(*DISKS)
+
+
+def test_a_disk_is_named_when_it_has_not_been_read_for_a_while(node: Node) -> None:
+    node.read_later(*DISKS[1:])
+    assert node.watcher.unread == []
+    node.read_later(*DISKS[1:])
+    assert node.watcher.unread == [DISKS[0]]

@@ -170,8 +170,12 @@ def test_the_loss_of_the_disks_alone_resets_no_node(bed: Bed) -> None:
     for node in PAIR:
         pair.lab.cut(node, ARRAY)
     pair.stays(lambda: pair.on() == [*PAIR], "both nodes run", OUTAGE_SEC)
+    assert "cannot read its fence disk" in pair.run(active, "synodctl", "is-healthy").stdout
     pair.lab.heal()
     bed.wait_served(active, clock())
+    pair.wait(
+        lambda: "cannot read its" not in pair.run(active, "synodctl", "is-healthy").stdout, "no warning"
+    )
     assert pair.invocation(active, REDIS) == invocation
     pair.lab.cut(active, idle)
     pair.wait(lambda: not pair.lab.is_on(idle), "the disk fences again")

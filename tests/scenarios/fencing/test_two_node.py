@@ -190,3 +190,14 @@ def test_a_node_that_stops_its_agent_during_the_partners_shutdown_is_not_fenced(
     spare.stop_agent()
     world.run(30 * SEC)
     assert (spare.is_on, spare.boots) == (True, 1)
+
+
+def test_a_voter_that_is_fencing_its_partner_asks_for_no_confirmation(world: CheckedWorld) -> None:
+    home = where(world, "db")
+    world[home].freeze_agent(60 * SEC)
+
+    def is_told() -> bool:
+        return "is being fenced" in str(status.status(node_of(world, other(home))))
+
+    becomes(world, is_told, "status names the fencing")
+    assert "confirm-off" not in str(status.status(node_of(world, other(home)))["warnings"])

@@ -47,3 +47,13 @@ class UnfencingMonitor:
         is_pending = is_running and not paths.fence_disk_settled.exists()
         if is_pending != view.awaits_unfencing:
             self._feed(UnfencingChecked(is_pending=is_pending))
+
+
+def disk_warning(paths: Paths, *, is_paused: bool) -> str:
+    """Return what the service says about disks that it cannot watch, or else a risk of a pause, or ""."""
+    with suppress(OSError):
+        if text := paths.fence_disk_warning.read_text(encoding="utf-8", errors="replace"):
+            return text
+    if is_paused and paths.fence_disk_armed.exists():
+        return "in spite of the pause, this node is reset if it loses both its fence disk and its lease"
+    return ""

@@ -13,7 +13,7 @@ from typing import Final
 from synod.agent.local.clock import CoalescedTimer, hardware_id, wall_clock
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.installer import Installer, failures
-from synod.agent.local.unfencing import UnfencingMonitor
+from synod.agent.local.unfencing import UnfencingMonitor, disk_warning
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.local.watchdog import HardwareMonitor, WatchdogMonitor
 from synod.agent.member.calls import Calls
@@ -347,7 +347,8 @@ class RunningMember:
     @property
     def warnings(self) -> list[str]:
         """The problems of the address, certificate, fence devices and files, for ``synodctl status``."""
-        own = filter(None, [self.discovery.warning, self.certificate.warning])
+        disk = disk_warning(Paths(), is_paused=self.node.state.is_paused)
+        own = filter(None, [self.discovery.warning, self.certificate.warning, disk])
         return [*own, *self._fencer.warnings, *failures(self.node.state)]
 
     @property

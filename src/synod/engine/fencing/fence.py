@@ -179,6 +179,11 @@ class Fencing:
             return None
         return attempt.answer if self._reaches(attempt.answer.fencer) else None
 
+    def is_under_way(self, name: NodeName) -> bool:
+        """Whether a device has answered for a node, and no request has failed since."""
+        attempt = self._attempts.get(name)
+        return attempt is not None and (attempt.answer is not None or attempt.order is not None)
+
     def query_devices(self, row: NodeRow, *, is_due: bool) -> None:
         """Query the devices of a node until one answers, and that one again after each RETRY_USEC.
 

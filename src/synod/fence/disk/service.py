@@ -20,7 +20,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
+from synod.base.errors import ConfigError, RefusedError, StorageError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
@@ -44,6 +44,7 @@ from synod.host.journal import Journal, JournalHandler
 from synod.host.notify import Notifier
 from synod.host.paths import Paths
 from synod.host.priority import lock_memory, share_nice_value
+from synod.net.files import write_file
 
 PING_SEC: Final = 0.5
 ADMISSION_SEC: Final = 0.25
@@ -67,6 +68,7 @@ class Service:
         self._watching: tuple[Watcher, Watchdog] | None = None
         self._problem = "this node has not joined its cluster since its boot; see: synodctl status"
         """Why this node does not watch."""
+        self._warning: str | None = None
         self._ended_at: dict[tuple[Method, Settings, Boot], float] = {}
         """When each boot was last fenced from here, on CLOCK_MONOTONIC."""
         self._give_up = threading.Timer(UNFENCING_SEC, self._settle)
@@ -90,6 +92,7 @@ class Service:
                 watchdog.ping()
             if watcher.is_marked:
                 self._settle()
+            self._warn(_describe_unread(watcher))
             if self.stopped.is_set():
                 self._stop(watchdog)
                 return
@@ -122,6 +125,8 @@ class Service:
                 _logger.warning("Other nodes cannot fence this one through a disk, retrying: %s", error)
                 self._notifier.status(str(error))
             self._problem = str(error)
+            waits = "" if self._paths.fence_disk_settled.exists() else ", and its exclusive units wait"
+            self._warn(f"this node cannot be fenced through its disk{waits}: {error}")
         return RETRY_SEC
 
     def _arm(self, node: NodeName, boot: str) -> None:
@@ -163,6 +168,13 @@ class Service:
             if (other.agent, other.options) != (first.agent, first.options):
                 raise ConfigError(f"{first.path} and {other.path} both name '{node}'; keep one of them")
         return first
+
+    def _warn(self, text: str) -> None:
+        """Set the line that the agent shows in ``synodctl status``; "" for none."""
+        if text != self._warning:
+            with suppress(StorageError):  # the next call tries again
+                write_file(self._paths.fence_disk_warning, text.encode(errors="replace"))
+                self._warning = text
 
     def _settle(self) -> None:
         """Let the agent start exclusive units."""
@@ -215,6 +227,13 @@ class Service:
         method.fence(settings, target)
         self._ended_at[key] = time.monotonic()
         return 0
+
+
+def _describe_unread(watcher: Watcher) -> str:
+    if not (disks := watcher.unread):
+        return ""
+    risk = "" if watcher.reads_disks else ", and is reset if it also loses its lease"
+    return f"this node cannot read its fence disk {', '.join(disks)}{risk}; see: journalctl -u {UNIT}"
 
 
 def main() -> None:

@@ -16,6 +16,8 @@ from synod.fence.disk.method import FRESH_SEC, Method, Reading, Settings
 
 READ_SEC: Final = 1.0
 """The pause between two reads of a disk."""
+UNREAD_SEC: Final = 2 * FRESH_SEC
+"""After this time without a successful read, ``synodctl status`` warns of a disk."""
 
 _logger: Final = logging.getLogger(__name__)
 
@@ -30,6 +32,7 @@ class Watcher:
         self._quorum = method.quorum(settings)
         self._read_at = dict.fromkeys(settings.disks, -math.inf)
         """When the last read began that found this node not fenced."""
+        self._begun_at = -math.inf
         self._marked: set[str] = set()
         """The disks that have had the mark."""
         self._lost_at: dict[str, float] = {}
@@ -39,6 +42,7 @@ class Watcher:
 
     def start(self) -> None:
         """Begin to read and to mark the disks. The watchdog must be running."""
+        self._begun_at = _now()
         for disk in self._read_at:
             threading.Thread(target=self._keep_reading, args=(disk,), daemon=True).start()
 
@@ -51,6 +55,12 @@ class Watcher:
     def reads_disks(self) -> bool:
         """Whether so many disks were read lately that a peer must change one of them."""
         return sum(not _is_fresh(moment) for moment in self._read_at.values()) < self._quorum
+
+    @property
+    def unread(self) -> list[str]:
+        """The disks that have failed or hung for UNREAD_SEC."""
+        since = _now() - UNREAD_SEC
+        return [disk for disk, moment in self._read_at.items() if max(moment, self._begun_at) < since]
 
     @property
     def may_ping(self) -> bool:
