@@ -49,6 +49,10 @@ class DesiredStateChecker:
         self._requested: dict[UnitName, None] = {}
         """The units whose desired state has been set at least once."""
 
+    def forgotten(self, unit: UnitName) -> None:
+        """Note that a template instance has lost its row, so that a boot may start it like a new one."""
+        self._requested.pop(unit, None)
+
     def applied(self, command: Command, index: int, said: tuple[UnitName, ...]) -> None:
         """Check an entry that took effect; ``said`` lists the units whose revision it set."""
         if isinstance(command, MoveUnit):
@@ -102,6 +106,8 @@ class GrantChecker(Checker):
             change = self.state.apply(command, entry.index)
             for row in before:
                 self._check_removal(row)
+                if row.unit not in self.state.rows:
+                    self.desired_states.forgotten(row.unit)
             if not change.refusal:
                 self._follow(command)
                 granted = (
