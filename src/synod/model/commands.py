@@ -751,7 +751,10 @@ class Pause:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfirmPause:
-    """Reports that a node has applied the Pause entry at ``index``, and has disarmed its watchdog."""
+    """Reports that a node has applied the Pause entry at ``index``, and has disarmed its watchdog.
+
+    For the entry of a resume: that the node depends on its fence disk again (docs/safety.md, 3.20).
+    """
 
     TAG = 55
     LEVEL = 1

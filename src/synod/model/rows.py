@@ -45,6 +45,8 @@ LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
 """The default of LeaseSec=: the shortest lease in whole seconds that outlasts an outage of 3 s, a pause of
 2 s and the restart of a hung agent, each with a margin (engine/fencing/lease.py)."""
+RESUME_CONFIRMED_LEVEL: Final = 2
+"""The feature level from which ``NodeRow.ignores_disk`` is recorded."""
 LEASED_SHUTDOWN_LEVEL: Final = 2
 """The feature level from which a node keeps its lease and its watchdog while it shuts down."""
 _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)
@@ -501,6 +503,8 @@ class NodeRow:
     """Whether the agent bypasses the message bus, which does not answer."""
     fence_delays: tuple[tuple[NodeName, int], ...] = field(default=(), metadata={SINCE: 2})
     """DelaySec= in this node's files, in microseconds, for each node of ``fences`` that has one."""
+    ignores_disk: bool = field(default=False, metadata={SINCE: 2})
+    """Whether this boot has confirmed a pause, but not its end. It may then outlast its fence disk."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
     """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 
@@ -570,7 +574,7 @@ class NodeRow:
     def apply_set_node(self, command: SetNode) -> None:
         """Record the incarnation, the watchdog setting, the lease and the level that the node reports."""
         if not self.is_same_boot(command.boot):
-            self.is_unresponsive = self.lacks_bus = False
+            self.is_unresponsive = self.lacks_bus = self.ignores_disk = False
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
             self.hardware = command.origin.hardware

@@ -106,7 +106,7 @@ from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules, attribute_change
 from synod.model.providers import Occasion, Providers
-from synod.model.rows import LEASED_SHUTDOWN_LEVEL, NodeRow, Row, barred
+from synod.model.rows import LEASED_SHUTDOWN_LEVEL, RESUME_CONFIRMED_LEVEL, NodeRow, Row, barred
 from synod.model.sites.attributes import spread_attributes, with_nodes
 from synod.model.sites.table import SiteTable
 from synod.model.spec_index import Edges, SpecIndex
@@ -403,6 +403,8 @@ class ClusterState:
                 return Change(units=pause(self.rows, is_paused=self.is_paused, index=index))
             case ConfirmPause():
                 self.nodes[command.node].confirmed_pause = command.index
+                if command.index == self.pause_index and self.level >= RESUME_CONFIRMED_LEVEL:
+                    self.nodes[command.node].ignores_disk = self.is_paused
                 return Change()
             case SetProperty():
                 self.properties[command.name] = command.value

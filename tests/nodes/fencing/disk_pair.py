@@ -164,6 +164,19 @@ def test_a_node_without_disk_and_partner_is_reset_before_the_takeover(bed: Bed) 
     bed.wait_served(idle, since)
 
 
+def test_a_pause_outlasts_the_loss_of_disk_and_partner(bed: Bed) -> None:
+    (active, idle), pair = bed.roles(), bed.pair
+    invocation = pair.invocation(active, REDIS)
+    pair.ok(active, "synodctl", "pause")
+    for one, other in (active, ARRAY), (idle, ARRAY), (active, idle):
+        pair.lab.cut(one, other)
+    pair.stays(lambda: pair.on() == [*PAIR], "both nodes run", OUTAGE_SEC)
+    pair.lab.heal()
+    pair.wait(lambda: pair.run(active, "synodctl", "resume").returncode == 0, "the cluster resumes")
+    bed.wait_served(active, clock())
+    assert pair.invocation(active, REDIS) == invocation
+
+
 def test_the_loss_of_the_disks_alone_resets_no_node(bed: Bed) -> None:
     (active, idle), pair = bed.roles(), bed.pair
     invocation = pair.invocation(active, REDIS)

@@ -11,9 +11,10 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
+from synod.engine.fencing.silence import age_for_disk
 from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER
 from synod.engine.protocol.events import FenceReported
-from synod.engine.protocol.requests import FenceNode
+from synod.engine.protocol.requests import ConfirmOff, FenceNode, PauseAll
 from synod.fence.disk.method import FRESH_SEC, WATCHDOG_SEC
 from synod.model.commands import NodeState
 from synod.model.rows import DEFAULT_LEASE_USEC
@@ -63,7 +64,7 @@ class SharedDisk:
         for name, machine in self.world.machines.items():
             if not machine.is_on:
                 continue
-            age = machine.agent and machine.agent.node.lease.age_at(now)
+            age = machine.agent and age_for_disk(machine.agent.node.view, machine.agent.node.lease, now)
             is_read = name not in self.unread_by
             if is_read and name in self.fenced:
                 machine.power_cut()
@@ -188,3 +189,55 @@ def test_a_leader_that_is_cut_off_takes_no_silence_for_granted(build: Build) -> 
     world.run(20 * SEC)
     assert world[victim].is_on
     assert not said(world[leader], MessageId.NODE_FENCED)
+
+
+def paused(disk: SharedDisk, *, is_paused: bool = True) -> None:
+    assert synodctl(disk.world, "a", PauseAll(is_paused=is_paused)).status == 0
+    disk.world.run(SEC)
+
+
+@each_size
+def test_a_pause_outlasts_the_loss_of_disk_and_network(build: Build, nodes: str) -> None:
+    disk = build(nodes)
+    paused(disk)
+    disk.unread_by |= set(nodes)
+    for name in nodes:
+        disk.cut_off(name)
+    disk.world.run(60 * SEC)
+    assert all(machine.is_on for machine in disk.world.machines.values())
+    assert where(disk.world, "db") == "b"
+
+
+def test_the_disk_gives_no_proof_for_a_node_that_has_missed_the_resume(build: Build) -> None:
+    disk = build("abc")
+    world = disk.world
+    paused(disk)
+    disk.unread_by.add("b")
+    disk.cut_off("b")
+    world.run(20 * SEC)
+    paused(disk, is_paused=False)
+    world.run(90 * SEC)
+    assert (world["b"].is_on, where(world, "db")) == (True, "b")
+    world["b"].power_cut()
+    assert synodctl(world, "a", ConfirmOff(node="b")).status == 0
+    becomes(world, lambda: where(world, "db") not in ("", "b"), "db has moved")
+
+
+@each_size
+@pytest.mark.parametrize("after_usec", [0, 500, 1000, 2000, 3000, 5000, 8000, 20_000, SEC])
+def test_an_outage_at_any_moment_of_a_pause_or_a_resume_gives_no_second_copy(
+    build: Build, nodes: str, after_usec: int
+) -> None:
+    for is_paused in True, False:
+        disk = build(nodes)
+        if not is_paused:
+            paused(disk)
+        disk.unread_by.add("b")
+        disk.world.synodctl("a", PauseAll(is_paused=is_paused))
+        disk.world.run(after_usec)
+        disk.cut_off("b")
+        disk.world.run(10 * SEC)
+        disk.world.synodctl("a", PauseAll(is_paused=False))
+        disk.world.run(70 * SEC)
+        if after_usec == SEC and not is_paused:
+            assert where(disk.world, "db") not in ("", "b")

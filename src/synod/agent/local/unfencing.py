@@ -14,6 +14,7 @@ from synod.base.errors import StorageError
 from synod.base.usec import Usec
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import Lease
+from synod.engine.fencing.silence import age_for_disk
 from synod.engine.protocol.events import Event, UnfencingChecked
 from synod.host.paths import Paths
 from synod.model.rows import boot_of
@@ -41,7 +42,8 @@ class UnfencingMonitor:
             with suppress(StorageError):  # the next call tries again
                 write_file(paths.admitted, f"{view.me} {boot_of(view.boot)}\n".encode())
                 self._is_admitted = True
-        if is_running and view.state.level >= SILENCE_LEVEL and (age := self._lease.age_at(now)) is not None:
+        is_counted = is_running and view.state.level >= SILENCE_LEVEL
+        if is_counted and (age := age_for_disk(view, self._lease, now)) is not None:
             with suppress(StorageError):  # the node then depends on its disks
                 write_file(paths.renewed, f"{now - age}\n".encode())
         is_pending = is_running and not paths.fence_disk_settled.exists()
@@ -49,11 +51,8 @@ class UnfencingMonitor:
             self._feed(UnfencingChecked(is_pending=is_pending))
 
 
-def disk_warning(paths: Paths, *, is_paused: bool) -> str:
-    """Return what the service says about disks that it cannot watch, or else a risk of a pause, or ""."""
+def disk_warning(paths: Paths) -> str:
+    """Return what the service says about disks that it cannot watch, or ""."""
     with suppress(OSError):
-        if text := paths.fence_disk_warning.read_text(encoding="utf-8", errors="replace"):
-            return text
-    if is_paused and paths.fence_disk_armed.exists():
-        return "in spite of the pause, this node is reset if it loses both its fence disk and its lease"
+        return paths.fence_disk_warning.read_text(encoding="utf-8", errors="replace")
     return ""

@@ -347,8 +347,7 @@ class RunningMember:
     @property
     def warnings(self) -> list[str]:
         """The problems of the address, certificate, fence devices and files, for ``synodctl status``."""
-        disk = disk_warning(Paths(), is_paused=self.node.state.is_paused)
-        own = filter(None, [self.discovery.warning, self.certificate.warning, disk])
+        own = filter(None, [self.discovery.warning, self.certificate.warning, disk_warning(Paths())])
         return [*own, *self._fencer.warnings, *failures(self.node.state)]
 
     @property

@@ -118,6 +118,8 @@ class _Held:
     peer: NodeName
     result: FenceDone
     arrived_at: Usec
+    pause_passed: int | None
+    """``Silences.pause_passed`` when the request was sent."""
 
     @property
     def until(self) -> Usec:
@@ -137,8 +139,8 @@ class Fencing:
         self._authorization = authorization
         self._proposals = proposals
         self._attempts: dict[NodeName, _Attempt] = {}
-        self._unanswered: dict[FenceOrder, tuple[NodeName, str]] = {}
-        """The receiver and the action of each request that has no result yet, even if it has timed out."""
+        self._unanswered: dict[FenceOrder, tuple[NodeName, str, int | None]] = {}
+        """The receiver, the action and ``pause_passed`` of each request that has no result yet."""
         self._running: dict[int, _Running] = {}
         self._withdrawn: dict[int, None] = {}
         self._proposed: dict[NodeName, None] = {}
@@ -301,7 +303,7 @@ class Fencing:
             old: receiver
             for old, receiver in self._unanswered.items()
             if old.target != row.name or old.boot == row.boot or old.order == kept
-        } | {order: (fencer, action)}
+        } | {order: (fencer, action, self._silences.pause_passed(row.name))}
         order = replace(order, is_manual=is_manual, action=action)
         if fencer == self._view.me:
             self.receive_request(fencer, order)
@@ -347,7 +349,7 @@ class Fencing:
             FenceOrder(order=message.order, target=message.target, boot=message.boot),
             message.target,
         )
-        receiver, action = self._unanswered.get(order, (None, ""))
+        receiver, action, pause_passed = self._unanswered.get(order, (None, "", None))
         if receiver != peer:
             self._authorization.report(peer, "FenceDone", "this agent has sent it no such request")
             return
@@ -355,7 +357,7 @@ class Fencing:
         if action == QUERY_DEVICE:
             self._answered(self._attempts.get(name, _Attempt()), peer, message)
         elif message.is_confirmed and message.silence_usec:
-            self._held.append(_Held(peer, message, self._view.now))
+            self._held.append(_Held(peer, message, self._view.now, pause_passed))
         else:
             self._conclude(peer, message)
 
@@ -365,10 +367,13 @@ class Fencing:
         for held in list(self._held):
             result, row = held.result, self._view.state.nodes.get(held.result.target)
             is_silent = self._silences.has_lasted(result.target, result.silence_usec, beyond=held.arrived_at)
-            if row is not None and row.boot == result.boot and not is_silent:
-                if held.until > self._view.now:
+            is_paused = held.pause_passed is None
+            is_paused = is_paused or held.pause_passed != self._silences.pause_passed(result.target)
+            if row is not None and row.boot == result.boot and (is_paused or not is_silent):
+                if held.until > self._view.now and not is_paused:
                     continue
-                text = f"'{result.target}' may still run; it is reset when it can read the disk again"
+                cause = " because of a pause" if is_paused else ""
+                text = f"'{result.target}' may still run{cause}; it is reset when it can read the disk again"
                 result = replace(result, is_confirmed=False, is_unknown=True, text=text)
             self._held.remove(held)
             self._conclude(held.peer, result)

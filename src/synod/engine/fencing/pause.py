@@ -6,7 +6,8 @@ when it has applied that entry (watchdog.py). The commit alone is not enough for
 that is cut off before it learns of the commit still stops its units. So each node *confirms* the pause in a
 further entry, and ``pause`` waits for those entries (docs/safety.md, 3.9).
 
-No takeover depends on a confirmation.
+A node that has confirmed a pause also outlasts the loss of its fence disk. So it confirms the resume too,
+and until then that disk gives no proof (silence.py). No other takeover depends on a confirmation.
 """
 
 from collections.abc import Callable
@@ -82,6 +83,8 @@ class PauseControl:
         state = self._view.state
         if state.is_paused:
             self._confirm()
+        elif self._view.is_current and state.nodes[self._view.me].ignores_disk:
+            self._propose()
         for client in list(self._clients):
             if not state.is_paused:
                 self._reply(client, ExitStatus.FAILURE, "the cluster was resumed in the meantime")
@@ -106,17 +109,22 @@ class PauseControl:
 
     def _confirm(self) -> None:
         view = self._view
-        if self._is_confirming or not view.is_current or not view.may_withdraw_watchdog:
+        if not view.is_current or not view.may_withdraw_watchdog:
             return
         row, index = view.state.nodes[view.me], view.state.pause_index
         is_in_use = row.has_watchdog or view.is_announcing_watchdog or self._may_watchdog_fire()
         if is_in_use or row.state is not NodeState.ONLINE or row.confirmed_pause == index:
             return
+        self._propose()
+
+    def _propose(self) -> None:
+        view, index = self._view, self._view.state.pause_index
 
         def settled(_: Change | None) -> None:
             self._is_confirming = False
 
-        if not view.state.successor:  # a closed log would refuse the entry again and again
+        # A closed log would refuse the entry again and again.
+        if not (self._is_confirming or view.state.successor):
             self._is_confirming = True
             self._proposals.put(ConfirmPause(node=view.me, index=index), settled)
 

@@ -7,6 +7,8 @@ sure of a silence:
 
 - One of two voters, since its partner is disconnected. The partner has no quorum without it.
 - The leader, from its last reply to the node until a majority last confirmed that it still leads.
+
+During a pause a node needs neither. There is no silence then, until the node has confirmed the resume.
 """
 
 from collections.abc import Callable
@@ -15,6 +17,17 @@ from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import Lease
+from synod.engine.fencing.pause import unconfirmed
+
+
+def age_for_disk(view: NodeView, lease: Lease, now: Usec) -> Usec | None:
+    """Return the age of this node's lease as synod-fence-disk.service counts it; None without a renewal.
+
+    All nodes must have confirmed a pause, because one of two voters may not have applied it yet.
+    """
+    state, own = view.state, view.state.nodes.get(view.me)
+    is_confirmed = view.is_registered and own is not None and own.ignores_disk
+    return Usec(0) if state.is_paused and is_confirmed and not unconfirmed(state) else lease.age_at(now)
 
 
 class Silences:
@@ -38,6 +51,11 @@ class Silences:
     def deadline(self, name: NodeName, length: int) -> list[Usec]:
         """Return when the partner's silence has a length. The leader learns more only from its rounds."""
         return [Usec(self._missed_at + length)] if name == self._missing else []
+
+    def pause_passed(self, name: NodeName) -> int | None:
+        """Return the index of the last resume, or 0; None while a pause may keep a node running."""
+        state, row = self._view.state, self._view.state.nodes.get(name)
+        return None if state.is_paused or (row is not None and row.ignores_disk) else state.pause_index
 
     def has_lasted(self, name: NodeName, length: int, *, beyond: Usec) -> bool:
         """Whether a node has had a silence of ``length`` microseconds that did not end before ``beyond``."""
