@@ -324,7 +324,9 @@ class History(Checker):
                 # The write above is no request, and so does not bring back the other instances.
                 self.failed[unit] = {name: then - 1 for name in self._machines if name not in running}
             for other in conflicts(self.specs, unit) if running and unit not in self._ever_doubtful else ():
-                if other not in self._ever_doubtful:  # its start would have stopped this unit
+                # As in systemd, the start of a local instance leaves a conflicting unit failed.
+                stays_failed = not spec.is_exclusive and other in self.failed
+                if other not in self._ever_doubtful and not stays_failed:  # its start would stop this unit
                     stop = Write(value=False, begun=then, until=then, is_certain=True)
                     self.units.setdefault(other, []).append(stop)
 
