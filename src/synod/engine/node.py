@@ -340,6 +340,7 @@ class Node:
                 components.site.handle(event)
             case events.GateQueued(unit=unit):
                 components.prefetch.gate_queued(unit)
+                components.start_requests.gate_queued(unit)
             case events.JobDropped(unit=unit, is_late=is_late):
                 components.start_requests.cancellations.job_dropped(unit)
                 components.start_requests.restarts.job_dropped(unit, is_late=is_late)
@@ -390,6 +391,7 @@ class Node:
             case events.BootOver():
                 self.view.set_booted()
                 components.mirrors.boot_over()
+                components.start_requests.boot_over()
             case events.ShutdownBegun(is_rescue=is_rescue):
                 components.departure.shutdown_begun(is_rescue=is_rescue)
             case events.RequestReceived(client=client, request=request):

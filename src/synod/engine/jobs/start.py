@@ -63,6 +63,8 @@ Checking 50 requests at every event took longer than the starts themselves.
 """
 CHECK_PER_REQUEST_USEC: Final = Usec(4 * USEC_PER_MSEC)
 """The check interval per waiting request, so that many requests take only a fixed share of the time."""
+LATE_GATE_USEC: Final = Usec(1000 * USEC_PER_MSEC)
+"""For how long after the boot a gate of the boot may still call. A canceled start leaves its gate behind."""
 
 
 class StartRequests:
@@ -102,6 +104,9 @@ class StartRequests:
         self._stop_wait = StopWait(view, readiness, self.waiters)
         self._start_wait = StartWait(view, readiness, start_check, self.waiters)
         self._lingering_gates = LingeringGates(view)
+        self._boot_gates: set[UnitName] = set()
+        """The units whose gates were queued during the boot, and have not called."""
+        self._booted_at = Usec(0)
         self._check_at = NEVER
         self._is_check_postponed = False
         self._changed: dict[UnitName, None] = {}
@@ -133,7 +138,7 @@ class StartRequests:
         match request:
             case GateRequest() if self._needs_no_lease(unit):
                 self.waiters.reply(client, ExitStatus.SUCCESS, "")
-            case GateRequest() | AwaitRequest() if self._view.is_booting and not self._is_claim(unit):
+            case GateRequest() | AwaitRequest() if self._is_of_boot(request) and not self._is_claim(unit):
                 self._reply_at_boot(client, request)
             case GateRequest() if self._is_obsolete(request):
                 self._dismiss(client, request)
@@ -158,6 +163,21 @@ class StartRequests:
                 self._proposer.begin(command)
             case _:
                 assert_never(request)
+
+    def gate_queued(self, unit: UnitName) -> None:
+        """Record whether the next call of a unit's gate belongs to the boot."""
+        (self._boot_gates.add if self._view.is_booting else self._boot_gates.discard)(unit)
+
+    def boot_over(self) -> None:
+        """Record the end of the boot."""
+        self._booted_at = self._view.now
+
+    def _is_of_boot(self, request: GateRequest | AwaitRequest) -> bool:
+        """Whether the boot has caused a request. It would otherwise undo an administrator's stop."""
+        if not self._view.is_booting and self._view.now > self._booted_at + LATE_GATE_USEC:
+            self._boot_gates.clear()
+        is_left = isinstance(request, GateRequest) and request.unit in self._boot_gates
+        return self._view.is_booting or is_left
 
     def _needs_no_lease(self, unit: UnitName) -> bool:
         """Whether a unit's gate is open, and its start must not wait for a quorum."""
@@ -273,8 +293,12 @@ class StartRequests:
         PID 1 then skips the unit, and the cluster starts it later (docs/safety.md, 4.3).
         """
         if isinstance(request, GateRequest):
-            if not (self._view.is_current and self._view.row(request.unit).desired is Desired.STOPPED):
-                self._per_node.wanted_at_boot(request.unit)
+            view, unit = self._view, request.unit
+            self._boot_gates.discard(unit)
+            # This agent's own start passes an open gate. A repetition would call here again, endlessly.
+            is_passing = unit in view.open_gates and view.jobs.is_being_started(unit)
+            if not is_passing and not (view.is_current and view.row(unit).desired is Desired.STOPPED):
+                self._per_node.wanted_at_boot(unit)
             self._boot.add(request.unit)
             self.stale_awaits.inherit(request.unit)  # without After=, the boot does not wait for them
         self.waiters.reply(client, ExitStatus.SUCCESS, "start deferred until the cluster's log is available")
