@@ -103,6 +103,8 @@ def test_a_stop_that_no_agent_has_seen_counts_only_if_it_succeeded(cluster: Clus
         cluster.ok("node3", "synodctl", "start", "--wait", ROLE)
         assert cluster.active(ROLE) == ["node1"]
         stop_unseen("rm /tmp/bad-stop")
+        # A stop would interrupt this start, and the demotion fails unless there is a primary.
+        cluster.wait(lambda: cluster.active(ROLE), "the wanted unit runs again")
         cluster.ok("node3", "synodctl", "stop", "--wait", ROLE)
         assert primaries(cluster) == []
         cluster.wait(lambda: not alarms(cluster), "the end of the alarm")
