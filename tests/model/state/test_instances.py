@@ -9,15 +9,18 @@ from synod.base.ids import NodeName, UnitName
 from synod.model.commands import (
     AddToken,
     Alarm,
+    Desired,
     NodeState,
     Observation,
     Observe,
     Release,
     ReportUnnamed,
     RestoreDesired,
+    SetDesired,
     SetNode,
     StopReason,
 )
+from synod.model.events.causes import Causes
 from synod.model.files.aliases import ReportNames
 from synod.model.generation import restoring
 from synod.model.snapshot import decode_state, encode_state
@@ -61,6 +64,15 @@ def test_the_last_report_removes_all_that_the_state_has_of_a_stopped_instance(lo
     assert is_kept(log, A, A)
     assert not is_kept(log, B)
     assert "job@" not in repr(log.state)
+
+
+def test_the_causes_of_the_history_forget_it_too(log: Log) -> None:
+    causes = Causes()
+    requests = (SetDesired(unit=JOB, desired=one, node=A) for one in (Desired.STARTED, Desired.STOPPED))
+    for command in (*requests, *(ReportUnnamed(node=node, unnamed=(JOB,)) for node in (A, B))):
+        causes.explain(log.state, command, log.add(command), ())
+        assert (repr(JOB) in repr(vars(causes))) == (JOB in log.state.rows)
+    assert JOB not in log.state.rows
 
 
 def test_a_completed_instance_is_removed(log: Log) -> None:

@@ -85,9 +85,20 @@ class Causes:
         """Return the entry's request, if it is one, and its ``events``. Call it once after each apply()."""
         if change.refusal:
             return []
+        if isinstance(command, commands.ReportUnnamed):
+            self._forget({unit for unit in command.unnamed if unit not in state.rows})
         self._follow_requesters(command)
         requests = list(self._request(state, command, change))
         return requests + [(event, self._cause(state, command, event)) for event in events]
+
+    def _forget(self, units: set[str]) -> None:
+        """Drop what is known of the template instances that have lost their rows."""
+        for unit in units:
+            self._requests.pop(unit, None)
+            self._starts.pop(unit, None)
+            self._requesters.pop(("move", unit), None)
+        for key in [key for key in self._stops if key[0] in units] if units else ():
+            del self._stops[key]
 
     def _follow_requesters(self, command: Command) -> None:
         """A RecordRequest follows the command of its request. Until then the requester is unknown."""
