@@ -104,12 +104,12 @@ class Cable:
 
 
 @pytest.fixture
-def cable(program: Path, tmp_path: Path) -> Iterator[Cable]:
-    made = Cable(program, tmp_path)
+def cable(program: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cable]:
+    made = Cable(program, tmp_path_factory.mktemp("cable"))  # the path of a socket has at most 107 bytes
     made.remove()  # what a run that was killed has left
     try:
         for side in MACS:
-            (tmp_path / side / "run").mkdir(parents=True)
+            (made.roots / side / "run").mkdir(parents=True)
             subprocess.run(("ip", "netns", "add", made.name(side)), check=True, timeout=30)
         ends = [("netns", made.name(side), "address", mac) for side, mac in MACS.items()]
         pair = ("eth0", *ends[0], "type", "veth", "peer", "name", "eth0", *ends[1])
