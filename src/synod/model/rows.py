@@ -504,7 +504,7 @@ class NodeRow:
     fence_delays: tuple[tuple[NodeName, int], ...] = field(default=(), metadata={SINCE: 2})
     """DelaySec= in this node's files, in microseconds, for each node of ``fences`` that has one."""
     ignores_disk: bool = field(default=False, metadata={SINCE: 2})
-    """Whether this boot has confirmed a pause, but not its end. It may then outlast its fence disk."""
+    """Whether this boot has confirmed a pause but not the resume, so that no disk can fence it."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
     """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 

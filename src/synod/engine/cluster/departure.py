@@ -62,7 +62,7 @@ NO_QUORUM_TEXT: Final = (
 VOTE_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long the end of a shutdown waits for another node to get its vote; enough for several such changes."""
 LINGER_USEC: Final = Usec(300 * USEC_PER_MSEC)
-"""How long the last voter that a peer needs stays after its agent stop is committed; a heartbeat.
+"""How long a leader whose stop ends the quorum stays after the commit; longer than a heartbeat interval.
 
 The end of a stream may discard the message that tells the peer of the commit. That peer has no quorum to
 find it out later, and one of two machines would fence this node.

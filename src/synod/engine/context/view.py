@@ -33,7 +33,7 @@ NO_UNIT: Final = UnitName("")
 EPOCH_NONE: Final = Epoch(0)
 """The epoch of a per-node unit (Instances=all), which needs no grant."""
 ORDERLY_ADDRESSES_MAX: Final = 20
-"""So many addresses stop by stop jobs at the end of a lease. Each job takes 50 ms on two processors."""
+"""The most addresses that get stop jobs at the end of a lease. Each job takes 50 ms on two processors."""
 
 
 @lru_cache(maxsize=4096)  # each reconciliation asks for several helper units that were never loaded
@@ -628,7 +628,7 @@ class NodeView:
         return any(map(is_address, self.jobs.stale)) and self._ends_many_addresses
 
     def skips_stop_job(self, unit: UnitName) -> bool:
-        """Whether a unit is one of the many addresses that are killed at the stop age, or may be so."""
+        """Whether an address gets no stop job now, because it is killed at the stop age or is being read."""
         if not is_address(unit) or not self._ends_many_addresses:
             return False
         return self.observed(unit).is_releasable or self.awaits_address_reads

@@ -116,7 +116,9 @@ class TieBreak:
                 "start it, or if it is lost for good, see: synodctl recover"
             )
         if self._fencing.is_under_way(other):
-            return f"'{other}' is unreachable, and is being fenced; for the time, see: synodctl bounds"
+            return (
+                f"'{other}' is unreachable, and is being fenced; 'synodctl bounds' shows how long it takes"
+            )
         return (
             f"'{other}' is unreachable, and may still be running; if you are sure that it is powered off, "
             f"run: synodctl confirm-off {other} --yes"

@@ -64,7 +64,7 @@ Checking 50 requests at every event took longer than the starts themselves.
 CHECK_PER_REQUEST_USEC: Final = Usec(4 * USEC_PER_MSEC)
 """The check interval per waiting request, so that many requests take only a fixed share of the time."""
 LATE_GATE_USEC: Final = Usec(1000 * USEC_PER_MSEC)
-"""For how long after the boot a gate of the boot may still call. A canceled start leaves its gate behind."""
+"""How late a gate that was queued during the boot may call. It runs even if its start was canceled."""
 
 
 class StartRequests:
@@ -295,7 +295,7 @@ class StartRequests:
         if isinstance(request, GateRequest):
             view, unit = self._view, request.unit
             self._boot_gates.discard(unit)
-            # This agent's own start passes an open gate. A repetition would call here again, endlessly.
+            # PID 1 does not skip this agent's start at an open gate. To repeat that start would loop.
             is_passing = unit in view.open_gates and view.jobs.is_being_started(unit)
             if not is_passing and not (view.is_current and view.row(unit).desired is Desired.STOPPED):
                 self._per_node.wanted_at_boot(unit)
