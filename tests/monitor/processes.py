@@ -25,6 +25,11 @@ def program_of(pid: int) -> str:
     return Path(f"/proc/{pid}/comm").read_text().strip()
 
 
+def suspend(pid: int) -> None:
+    """Do to a process what ``systemctl kill --signal=STOP`` does to all processes of its unit."""
+    os.kill(pid, signal.SIGSTOP)
+
+
 class MonitorProcess:
     """Runs within a ``with`` statement, at whose end it must have logged nothing."""
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from synod.api import methods, wire
-from tests.monitor.processes import WAIT_SEC, MonitorProcess, program_of, wait
+from tests.monitor.processes import WAIT_SEC, MonitorProcess, program_of, suspend, wait
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.slow
@@ -145,6 +145,14 @@ def test_checks_go_on_with_the_next_monitor(checks):
         checks.monitor.kill()
         checks.monitor.start()
     assert (checks.stubs[unit].poll(), checks.reasons[unit], checks.journal(unit)) == (None, [], "")
+
+
+def test_checks_go_on_after_a_sigstop(checks):
+    unit = checks.start("web", "echo >>runs; test ! -e ill")
+    wait(lambda: checks.runs("runs"))
+    suspend(checks.stubs[unit].pid)
+    (checks.root / "ill").touch()
+    wait(lambda: checks.reasons[unit])
 
 
 def test_a_check_that_hangs_is_killed_without_the_monitor(checks):

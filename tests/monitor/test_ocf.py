@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.monitor.processes import program_of, wait
+from tests.monitor.processes import program_of, suspend, wait
 from tests.ocf.conftest import finish, host, stop
 
 __all__ = ["host"]
@@ -47,6 +47,14 @@ def test_monitors_go_on_with_the_next_monitor(host):
         host.monitor.start()
         wait(lambda done=done: host.actions().count("monitor") > done + 1)
     assert set(host.actions().split()[2:]) == {"monitor"}
+    host.state.unlink()
+    assert finish(runner)[0] == 7
+
+
+def test_a_failure_is_found_after_a_sigstop(host):
+    runner = started(host, "", OFTEN)
+    wait(lambda: host.actions().count("monitor") > 3)
+    suspend(runner.pid)
     host.state.unlink()
     assert finish(runner)[0] == 7
 

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A resource with roles, whose runner comes and goes. No monitor runs. tests/nodes/ocf has the cluster."""
+"""A resource with roles, whose runner comes and goes. tests/nodes/ocf has the cluster."""
 
 import socket
 from pathlib import Path
 
 import pytest
 
-from tests.monitor.processes import program_of, wait
+from tests.monitor.processes import program_of, suspend, wait
 from tests.ocf.conftest import finish, stop
 
 pytestmark = pytest.mark.slow
@@ -86,6 +86,27 @@ def test_a_monitor_that_hangs_delays_no_demotion(host, action):
     fault(host, "exec sleep 600")
     assert (finish(host.begin("demote", ROLE)) if action == "demote" else stop(stub))[0] == 0
     assert not (host.root / "promoted").exists()
+
+
+def test_a_failure_is_found_after_a_sigstop(host):
+    stub = promoted(host, OFTEN)
+    for _ in range(2):  # the stub also finds the next monitor
+        host.monitor.kill()
+        host.monitor.start()
+        wait(host.monitor.connections)
+    done = host.actions().count("monitor")
+    wait(lambda: host.actions().count("monitor") > done + 1)
+    suspend(stub.pid)
+    fault(host, "exit 9")
+    assert finish(stub)[0] == 1
+
+
+def test_a_demotion_goes_on_after_a_sigstop_of_the_runner(host):
+    stub = promoted(host, NO_MONITOR)
+    (host.root / "fault").write_text("kill -STOP $PPID")  # the runner checks the result of a demotion
+    assert finish(host.begin("demote", ROLE))[0] == 0
+    assert (host.root / "began").exists()
+    assert stop(stub)[0] == 0
 
 
 def test_a_runner_that_cannot_begin_is_started_again_and_still_gets_the_stop(host):

@@ -27,13 +27,17 @@ from synod.host.paths import Paths
 from synod.monitor import health
 from synod.monitor.addresses import Addresses
 from synod.monitor.ocf import Resource
+from synod.monitor.processes import Processes
 from synod.monitor.stub import GoneError, Stub, now
 from synod.ocf.actions import log
 
+_KINDS: Final = ("address", "clone", "health", "ocf")
 _STACK_BYTES: Final = 256 << 10
 _RETRY_SEC: Final = 5
 """The pause before a unit is served again after an error, or the agent is asked again."""
 _RETRIES_MAX: Final = 100
+_ROUND_USEC_MAX: Final = 5 * USEC_PER_SEC // 2
+"""How long a stub may stay suspended."""
 
 
 class Monitor:
@@ -43,6 +47,7 @@ class Monitor:
         """Listen. Raises OSError."""
         self._paths = paths
         self._addresses = Addresses()
+        self._processes = Processes()
         self._listener = socket.socket(socket.AF_UNIX)
         paths.monitor_socket.parent.mkdir(mode=0o700, exist_ok=True)
         paths.monitor_socket.unlink(missing_ok=True)
@@ -58,7 +63,8 @@ class Monitor:
         while True:
             if alive_at <= now():
                 notify("WATCHDOG=1", wait_sec=0)
-                alive_at = now() + watchdog_usec // 4
+                self._processes.resume()
+                alive_at = now() + min(watchdog_usec // 4, _ROUND_USEC_MAX)
             timeout_usec = min(alive_at, addresses.deadline or alive_at) - now()
             for key, _ in self._selector.select(timeout_usec / USEC_PER_SEC):
                 key.data()
@@ -83,6 +89,11 @@ class Monitor:
 
     def _admit(self, stub: Stub, words: list[str]) -> None:
         kind, unit, was_alone, *details = words
+        if kind not in _KINDS:
+            raise ValueError(f"it is of the kind {kind!r}")
+        self._processes.add(stub.pid)
+        if kind == "clone":
+            return
         if was_alone:
             threading.Thread(target=_withdraw_warning, args=(unit,), daemon=True).start()
         if kind == "address":
@@ -90,10 +101,8 @@ class Monitor:
             return
         if kind == "health":
             work: Callable[[], None] = partial(health.serve, stub, unit)
-        elif kind == "ocf":
-            work = partial(self._serve_resource, stub, unit, details)
         else:
-            raise ValueError(f"it is of the kind {kind!r}")
+            work = partial(self._serve_resource, stub, unit, details)
         self._selector.unregister(stub.connection)
         threading.Thread(target=_confine, args=(work, stub, unit), daemon=True).start()
 

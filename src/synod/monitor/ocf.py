@@ -5,8 +5,6 @@ This is ocf/runner.py with a stub in place of the runner's own system calls. The
 resource's files, so a monitor that comes late cannot remove those of the unit's next run.
 """
 
-import socket
-import struct
 from typing import Final
 
 from synod.early.agent_call import report_failed_check
@@ -31,8 +29,6 @@ from synod.ocf.runner import REQUESTS, UNKNOWN_REQUEST, extension_of, line_of, r
 
 _AGENT_SEC: Final = 0.5
 """How long the agent may take for a report. A stub that is to stop waits a second for the monitor."""
-_CREDENTIALS: Final = struct.Struct("iII")
-"""struct ucred of unix(7)."""
 
 
 class Resource:
@@ -48,8 +44,6 @@ class Resource:
             node=self._saved.node,
             clone_max=self._saved.clone_max,
         )
-        peer = stub.connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-        self._pid: int = _CREDENTIALS.unpack(peer)[0]
         self._unfinished = 0
         """The number of actions whose end the stub has yet to report. Only the last can still matter."""
         self._is_killed = False
@@ -90,7 +84,7 @@ class Resource:
         stub, paths, unit = self._stub, self._paths, self._unit
         match effect:
             case Run():
-                argv, environment = command_of(self._saved, effect, self._pid)
+                argv, environment = command_of(self._saved, effect, stub.pid)
                 stub.run(argv, effect.timeout_usec, environment, is_ending=effect.is_ending)
                 self._unfinished, self._is_killed = self._unfinished + 1, False
             case PlainEffect.KILL:

@@ -8,6 +8,7 @@ A message is a line of words with a space between them. In a word, ``%xx`` stand
     stop                            an OCF unit has got SIGTERM; any other stub just exits
     request WORD                    a packet from the control socket of an OCF unit
 
+libexec/synod-clone-stub sends only the first, with the kind "clone", and gets no order.
 The monitor sends the orders of Stub, each after an empty line, which wakes a stub that rests. A stub
 outlives an upgrade, so a later monitor must understand its messages. A stub ignores unknown orders.
 """
@@ -17,6 +18,7 @@ import os
 import re
 import select
 import socket
+import struct
 import time
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
@@ -30,6 +32,8 @@ _READ_BYTES: Final = 4096
 _LINE_BYTES_MAX: Final = 16 << 20
 """More than the environment of a program can hold."""
 _POLL_MSEC_MAX: Final = 2**31 - 1
+_CREDENTIALS: Final = struct.Struct("iII")
+"""struct ucred of unix(7)."""
 
 
 class GoneError(Exception):
@@ -67,6 +71,8 @@ class Stub:
 
     def __init__(self, connection: socket.socket) -> None:
         self.connection: Final = connection
+        peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+        self.pid: Final[int] = _CREDENTIALS.unpack(peer)[0]
         self._poll = select.poll()
         self._poll.register(connection, select.POLLIN)
         self._lines: deque[bytes] = deque()
