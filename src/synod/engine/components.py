@@ -159,10 +159,10 @@ class Components:
             view, self.exclusive, self.per_node, publisher, self.barriers, self.start_check, saved
         )
         self.exit_reporter: Final = ExitReporter(view, self.proposals, saved)
-        self.health: Final = HealthFailures(
-            view, self.exclusive, self.per_node, self.exit_reporter, self.proposals
-        )
         self.job_notes: Final = JobNotes(view, self.proposals, self.per_node)
+        self.health: Final = HealthFailures(
+            view, self.exclusive, self.per_node, self.exit_reporter, self.proposals, self.job_notes
+        )
         self.outages: Final = Outages(view, self.readiness, self.start_check)
         self.elections: Final = Elections(view, self.per_node)
         self.missed_runs: Final = MissedRuns(view, self.proposals, self.per_node.wanted_at_boot)

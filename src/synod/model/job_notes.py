@@ -27,6 +27,8 @@ class JobNote:
     """Why the HealthCheck= of the active unit cannot be executed."""
     stopped_revision: int = 0
     """If an administrator's stop job keeps a per-node instance down: the unit's revision at that stop."""
+    check_failure: str = ""
+    """Why the check of the active unit fails, while the cluster must leave the unit as it is."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

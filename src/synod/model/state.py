@@ -294,7 +294,7 @@ class ClusterState:
                 return "the alarm is too long"
             case NoteJobs(note=note) if (
                 command.unit not in self.rows
-                or max(len(note.refusal), len(note.check_error)) > REFUSAL_LENGTH_MAX
+                or max(map(len, (note.refusal, note.check_error, note.check_failure))) > REFUSAL_LENGTH_MAX
             ):
                 return "the note is too long, or about an unknown unit"
             case ReportSpecs() if any(one.spec and one.spec.unit != one.unit for one in command.reports):

@@ -15,6 +15,7 @@ from synod.engine.protocol.events import Forged
 from synod.engine.protocol.requests import (
     Acknowledge,
     Drain,
+    HealthCheckFailed,
     MoveTo,
     NoteCheckError,
     PauseAll,
@@ -274,6 +275,27 @@ def test_a_check_that_cannot_be_executed_is_a_warning_on_every_node_until_it_can
         assert (warned(), health(world)) == ([True] * 3, Health.WARNING)
         synodctl(world, "b", end)
         becomes(world, lambda: health(world) is Health.OK and not any(warned()), "the warning has ended")
+
+
+@pytest.mark.parametrize("cause", ["ignore", "pause"])
+def test_a_failing_check_that_nothing_acts_on_is_named_on_every_node_until_it_ends(cause: str) -> None:
+    db = spec("db", prefer="b:10", health_check="curl")
+    world = running(replace(db, when_failed=Reaction.IGNORE) if cause == "ignore" else db)
+    if cause == "pause":
+        synodctl(world, "a", PauseAll(is_paused=True))
+    world.run(3 * SEC)
+    before = health(world)
+
+    def named() -> list[bool]:
+        reports = (status.why(node_of(world, name), u("db"))["text"] for name in "abc")
+        return ["its health check fails on b (exit status 7)" in text for text in reports]
+
+    for _ in range(5):
+        synodctl(world, "b", HealthCheckFailed(unit=u("db"), reason="exit status 7"))
+        world.run(db.health_interval_usec + db.health_timeout_usec)
+        assert (named(), health(world)) == ([True] * 3, Health.WARNING)
+    world.run(2 * db.health_interval_usec)
+    assert (named(), health(world), world["b"].services.runs(u("db"))) == ([False] * 3, before, 1)
 
 
 @pytest.mark.parametrize("name", ["synod-address@vip", "synod-ocf@db"])

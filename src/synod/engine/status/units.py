@@ -217,11 +217,13 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
         found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
-    found += [
-        f"it is not checked on {name}: {note.check_error}"
-        for name, note in sorted(row.job_notes.items())
-        if note.check_error and node.state.nodes[name].state is NodeState.ONLINE
-    ]
+    for name, note in sorted(row.job_notes.items()):
+        if node.state.nodes[name].state is not NodeState.ONLINE:
+            continue
+        if note.check_error:
+            found.append(f"it is not checked on {name}: {note.check_error}")
+        if note.check_failure:
+            found.append(f"its health check fails on {name} ({note.check_failure})")
     if row.spec is not None and not node.view.shared_tickets_of(row.unit):  # else other sites have nodes too
         unknown = unknown_nodes(row.spec, node.state.nodes).items()
         found += [f"its annotation names {name}, which is not a member ({hint})" for name, hint in unknown]

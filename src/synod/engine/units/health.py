@@ -2,7 +2,7 @@
 """Turns a failed health check into a failure of its unit (HealthCheck= in synod-unit(5)).
 
 synod-health@ repeats its report for as long as the check fails. So a report that cannot be acted on now is
-dropped, and nothing is saved for the next agent.
+only shown in the unit's health (job_notes.py), and nothing is saved for the next agent.
 
 Invariants:
 
@@ -18,6 +18,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import HealthCheckFailed
 from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.job_notes import JobNotes
 from synod.engine.units.on_exit import ExitReporter
 from synod.engine.units.per_node import PerNodeController
 from synod.model.commands import AlarmKind
@@ -34,22 +35,26 @@ class HealthFailures:
         per_node: PerNodeController,
         exits: ExitReporter,
         proposals: Proposals,
+        notes: JobNotes,
     ) -> None:
         self._view = view
         self._exclusive = exclusive
         self._per_node = per_node
         self._exits = exits
         self._proposals = proposals
+        self._notes = notes
 
     def handle(self, client: int, request: HealthCheckFailed, *, is_quorate: bool) -> None:
         """Reply at once, and begin the recovery of the unit if the cluster manages it now."""
         self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
+        if (spec := self._view.spec(request.unit)) and self._is_exempt(spec):
+            self._notes.note_check_failure(spec, request.reason)
         self.fail(request.unit, f"its health check failed ({request.reason})", is_quorate=is_quorate)
 
     def fail(self, unit: UnitName, reason: str, *, is_quorate: bool) -> None:
         """Begin the recovery of a unit that is up and does not work, if the cluster manages it now."""
         view, spec = self._view, self._view.spec(unit)
-        if spec is None or spec.when_failed is Reaction.IGNORE or view.row(unit).is_left_alone:
+        if spec is None or self._is_exempt(spec):
             return
         has_job = view.jobs.is_being_started(unit) or view.jobs.is_being_stopped(unit)
         may_restart = ((is_quorate or view.keeps_grants) and view.is_current) or unit in view.claimed
@@ -59,6 +64,9 @@ class HealthFailures:
             self._recover_instance(spec, reason)
         else:
             self._exclusive.fail(unit, reason)
+
+    def _is_exempt(self, spec: UnitSpec) -> bool:
+        return spec.when_failed is Reaction.IGNORE or self._view.row(spec.unit).is_left_alone
 
     def _recover_instance(self, spec: UnitSpec, reason: str) -> None:
         """Stop a per-node instance as failed. instance_recovery.py decides when it starts again."""

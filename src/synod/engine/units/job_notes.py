@@ -7,6 +7,7 @@ succeeds, when the job is no longer needed, or with ``synodctl reset-failed``.
 
 from collections.abc import Iterable
 from dataclasses import replace
+from itertools import chain, islice
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -19,6 +20,7 @@ from synod.engine.protocol.events import JobDone, TimeoutRead
 from synod.engine.units.per_node import PerNodeController
 from synod.model.commands import Change
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, JobNote, NoteJobs
+from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
     AUTO_RESTART,
     MOVING_STATES,
@@ -30,6 +32,9 @@ from synod.model.unit_state import (
 
 SLOW_USEC: Final = Usec(5 * USEC_PER_SEC)
 """A start or stop that ends sooner costs no query and no entry. It is well below any time to start."""
+
+RESOURCE_SILENCE_USEC: Final = Usec(60 * USEC_PER_SEC)
+"""How long the failure of an address or OCF resource is shown after its last report."""
 
 _BLANK: Final = JobNote()
 
@@ -50,12 +55,15 @@ class JobNotes:
         """For each annotated unit: the texts, by the type of the job and by the unit or its helper."""
         self._check_errors: dict[UnitName, str] = {}
         """What the monitor or a stub has last told this agent. For other units, the log's note stays."""
+        self._check_failures: dict[UnitName, tuple[Usec, str]] = {}
+        """For each check that fails without a reaction: when it counts as passed, and the reason."""
         self._proposed: dict[UnitName, None] = {}
 
     @property
     def deadline(self) -> Usec | None:
-        """When the next timeout must be read."""
-        return next(iter(self._read_at.values()), None)
+        """When the next timeout must be read, or a failed check counts as passed."""
+        ends = (until for until, _ in self._check_failures.values())
+        return min(chain(islice(self._read_at.values(), 1), ends), default=None)
 
     def tick(self) -> None:
         """Ask for the timeouts of the slow jobs. The request is repeated until it is answered."""
@@ -63,6 +71,9 @@ class JobNotes:
             del self._read_at[unit]
             self._read_at[unit] = Usec(self._view.now + SLOW_USEC)
             self._view.outbox.put(ReadTimeout(unit=unit, is_stop=self._moving[unit] == "deactivating"))
+        for unit in [unit for unit, (until, _) in self._check_failures.items() if until <= self._view.now]:
+            del self._check_failures[unit]
+            self._view.outbox.enqueue([unit])
 
     def timeout_read(self, event: TimeoutRead) -> None:
         """Record a timeout, unless the unit has changed its state since the request."""
@@ -89,6 +100,13 @@ class JobNotes:
         """Record why a unit's health check cannot be executed, or with an empty text that it can."""
         self._check_errors[unit] = error
         self._view.outbox.enqueue([unit])
+
+    def note_check_failure(self, spec: UnitSpec, reason: str) -> None:
+        """Record a failed check that starts no recovery. Its report is repeated for as long as it fails."""
+        two_checks = 2 * spec.health_interval_usec + spec.health_timeout_usec
+        silence = two_checks if spec.health_check else RESOURCE_SILENCE_USEC
+        self._check_failures[spec.unit] = Usec(self._view.now + silence), reason
+        self._view.outbox.enqueue([spec.unit])
 
     def reset(self, units: Iterable[UnitName]) -> None:
         """Forget the refusals of these units, or of all if none is given."""
@@ -127,12 +145,14 @@ class JobNotes:
         is_monitored = (spec.health_check and spec.has_checks_on) or is_address(unit) or ocf_stop_of(unit)
         if not (seen.active in UP_STATES and is_monitored):
             self._check_errors.pop(unit, None)
+            self._check_failures.pop(unit, None)
             check_error = ""
         else:
             check_error = self._check_errors.get(unit, logged.check_error)
-        stopped_revision = self._per_node.stopped_revision(unit)
-        if (note.check_error, note.stopped_revision) != (check_error, stopped_revision):
-            note = replace(note, check_error=check_error, stopped_revision=stopped_revision)
+        _, failure = self._check_failures.get(unit, (None, ""))
+        revision = self._per_node.stopped_revision(unit)
+        if (note.check_error, note.check_failure, note.stopped_revision) != (check_error, failure, revision):
+            note = replace(note, check_error=check_error, check_failure=failure, stopped_revision=revision)
         if note != logged and unit not in self._proposed and view.me in view.row(unit).reports:
             self._propose(NoteJobs(node=view.me, unit=unit, note=note))
 
