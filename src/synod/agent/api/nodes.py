@@ -103,7 +103,8 @@ async def confirm_off(call: Call, params: ConfirmOffParams) -> Pending[None]:
             hint = "see: synodctl recover" if needs_force else "add --force"
             raise RefusedError(
                 f"'{name}' is not off: it answers at {address}, and may run units; power it off, or run "
-                f"'systemctl start synod' there; if another machine or a firewall answers, {hint}"
+                "'systemctl start synod' there; if 'synodctl leave --force' has succeeded there, or "
+                f"another machine or a firewall answers, {hint}"
             )
     return call.submit(requests.ConfirmOff(node=name, is_forced=is_forced))
 
