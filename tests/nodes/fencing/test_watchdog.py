@@ -140,6 +140,7 @@ def test_a_shutdown_after_a_stop_of_the_agent_moves_the_units(booted: Cluster, v
     since = time.time()
     booted.run(HOME, "sh", "-c", f"systemctl stop synod.service && systemctl {verb}")
     await_takeover(booted, "db", since)
+    booted.wait(lambda: not booted.lab.is_on(HOME), "the node is off")
     drop(booted, "db")
 
 
