@@ -23,7 +23,7 @@ def machines(module_lab: Cluster) -> Cluster:
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_the_kernel_is_rebooted_only_if_a_unit_has_not_stopped(machines: Cluster, is_busy: bool) -> None:
     (holder,) = machines.active(MOUNT)
-    before, grants = machines.lab.pid(holder), machines.show(MOUNT)["instances"]
+    before = machines.lab.pid(holder)
     if is_busy:
         keep = ("DefaultDependencies=no", "SurviveFinalKillSignal=yes", "IgnoreOnIsolate=yes")
         user = ("--service-type=forking", "sh", "-c", "cd /mnt/busy && (sleep 300 &)")
@@ -32,7 +32,9 @@ def test_the_kernel_is_rebooted_only_if_a_unit_has_not_stopped(machines: Cluster
     if is_busy:
         machines.wait(lambda: machines.lab.machine(holder).leader() not in (None, before), "a reboot")
     else:
-        machines.wait(lambda: machines.show(MOUNT)["instances"] != grants, "the mount moves")
+        count = ("systemctl", "show", "--value", "--property=SoftRebootsCount")
+        machines.wait(lambda: machines.run(holder, *count).stdout.strip() == "1", "a soft-reboot")
+        machines.wait(lambda: machines.active(MOUNT) not in ([], [holder]), "the mount moves")
     machines.wait(lambda: machines.states()[holder] == "online", "the node is back", timeout=60)
     machines.wait(lambda: len(machines.active(MOUNT)) == 1, "it is mounted once")
     assert (machines.lab.pid(holder) != before) is is_busy
