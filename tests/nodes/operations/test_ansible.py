@@ -242,7 +242,7 @@ def test_two_machines_reboot_in_turn(control: Control) -> None:
     cluster, before = control.cluster, control.boot_ids()
     cluster.ok("node3", "synodctl", "leave", "--yes")
     cluster.ok("node1", "synodctl", "remove", "node3")
-    cluster.wait(lambda: sorted(cluster.status()["voters"]) == ["node1", "node2"], "both vote")
+    cluster.wait(lambda: sorted(cluster.status("node1")["voters"]) == ["node1", "node2"], "both vote")
     cluster.everywhere("touch", REQUEST)
     control.run("ansible-playbook", "-i", "synod-inventory", "reboot.yml")
     assert len(control.boot_ids() & before) == 1
