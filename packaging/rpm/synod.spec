@@ -116,7 +116,7 @@ packaging/install packages %{_sbindir}
 for tree in packages/*; do
     (cd $tree && find . -path '.%{python3_sitelib}' -prune \
         -o -type d -regex '.*\(synod.*\|/zsh.*\|/fish.*\|/polkit-1.*\|/needrestart.*\|\.service\.d\|\.wants\)' -printf '%%%%dir "/%%P"\n' \
-        -o -type f -path '.%{_mandir}/*' -printf '/%%P*\n' \
+        -o ! -type d -path '.%{_mandir}/*' -printf '/%%P*\n' \
         -o -type f -path '.%{_sysconfdir}/*' -printf '%%%%config(noreplace) "/%%P"\n' \
         -o ! -type d -printf '"/%%P"\n') >$(basename $tree).files
     cp -a $tree/. %{buildroot}/
