@@ -8,11 +8,19 @@
   any_errors_fatal: true
   vars:
     ansible_pipelining: true
+    # Two machines without fence devices always have these warnings. They do not concern an orderly reboot.
+    standing: &standing >-
+      .* are not a failover pair: .* wait for 'synodctl confirm-off'|[^;]+; it could not fail over from \S+ \S+ has no watchdog[^;]*$
+    problems: &problems >-
+      {{ (reply.stdout | from_json).problems | rejectattr('health', 'eq', 'ok')
+         | map(attribute='text') | reject('match', standing) | list }}
   tasks:
     # Only the affected node reports some problems, such as a full disk.
     - name: Check the health
-      ansible.builtin.command: synodctl is-healthy
+      ansible.builtin.command: synodctl is-healthy --json=short
+      register: reply
       changed_when: false
+      failed_when: reply.rc not in (0, 1) or problems | length > 0
       check_mode: false
 
     - name: Look for /run/reboot-required
@@ -28,7 +36,8 @@
   serial: 1
   vars:
     ansible_pipelining: true
-    before: "{{ first.stdout | from_json }}"
+    standing: *standing
+    problems: *problems
     after: "{{ reply.stdout | from_json }}"
     # One of two machines gives its vote up when it shuts down.
     is_pair: "{{ before.nodes | rejectattr('state', 'eq', 'left') | map(attribute='role') | list == ['voter', 'voter'] }}"
@@ -39,15 +48,19 @@
       block:
         - name: Read the state of the cluster
           ansible.builtin.command: synodctl status --json=short
-          register: first
+          register: reply
           changed_when: false
           check_mode: false
+
+        - name: Remember the state
+          ansible.builtin.set_fact:
+            before: "{{ after }}"
 
         # In a healthy cluster, all voters are online.
         - name: Check that the cluster is healthy
           ansible.builtin.assert:
-            that: before.health == 'ok'
-            fail_msg: "{{ before.problems | map(attribute='text') | join('; ') }}"
+            that: problems | length == 0
+            fail_msg: "{{ problems | join('; ') }}"
             quiet: true
 
         - name: Check that the other voters are a majority
@@ -111,7 +124,7 @@
           ansible.builtin.command: synodctl status --json=short
           register: reply
           changed_when: false
-          until: reply.rc == 0 and after.health == 'ok' and incomplete_units | trim == ''
+          until: reply.rc == 0 and problems | length == 0 and incomplete_units | trim == ''
           retries: "{{ attempts }}"
           delay: 2
           vars:
