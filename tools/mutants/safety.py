@@ -8,6 +8,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.departure import Departure
 from synod.engine.context.view import NodeView
+from synod.engine.dependencies import graph
 from synod.engine.dependencies.mirrors import Mirrors
 from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
@@ -401,6 +402,11 @@ def waits_for_no_earlier_start(patch: Patch) -> None:
 @breaks("After=")
 def waits_for_no_later_stop(patch: Patch) -> None:
     patch.setattr(StopBarriers, "_awaits_ordered_stops", lambda self, served: False)
+
+
+@breaks("StopAfter=")
+def keeps_no_order_of_its_own(patch: Patch) -> None:
+    patch.setattr(graph, "_stopping_first", lambda view, unit, later: [])
 
 
 @breaks("Serialize=")

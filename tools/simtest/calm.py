@@ -13,7 +13,14 @@ from typing import Final
 from simtest.convergence import agree, converge, outlast, repair_all, switch_on
 from simtest.core.schedules import choose
 from simtest.faults import TICKET, Fault, do
-from simtest.fuzz import SHORT_REST_USEC, TWO_TIERS_EVERY, FuzzRun, draw_placement, noting_replay
+from simtest.fuzz import (
+    SHORT_REST_USEC,
+    TWO_TIERS_EVERY,
+    FuzzRun,
+    draw_placement,
+    noting_replay,
+    with_other_orders,
+)
 from simtest.obstacles import with_local_dependency
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
@@ -112,7 +119,7 @@ def draw_spec(rng: Rng, unit: UnitName, earlier: list[UnitSpec], workers: tuple[
 
 def draw_behaviour(rng: Rng, spec: UnitSpec) -> Behaviour:
     """Draw a service that works. A role is a oneshot whose stop commands demote the server."""
-    is_role = bool(spec.binds_to and spec.colocate_with)
+    is_role = any(name in spec.colocate_with for name in spec.binds_to)
     return Behaviour(
         start_usec=rng.pick((20, 200, 1500)) * USEC_PER_MSEC,
         stop_usec=rng.pick((20, 200, 1000)) * USEC_PER_MSEC,
@@ -130,6 +137,7 @@ def draw_world(rng: Rng, seed: int, make_node: MakeNode) -> CheckedWorld:
     specs: list[UnitSpec] = []
     for number in range(rng.between(1, 4)):
         specs.append(draw_spec(rng.fork("unit", number), UnitName(f"u{number}.service"), specs, workers))
+    specs = with_other_orders(rng.fork("orders"), specs)
     world = CheckedWorld(seed, names, specs, make_node=make_node)
     world.roles = dict.fromkeys(names[len(workers) :], RequestedRole.WITNESS)
     has_devices = rng.fork("pair").chance(0.5) if count == PAIR else rng.chance(0.2)

@@ -59,7 +59,21 @@ def with_rare_keys(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...])
     """Return the units of a fuzz run, in some runs with additional dependencies."""
     if rng.fork("beyond").chance(RARELY):
         specs = _with_choices(rng.fork("choices"), specs, names)
+    specs = with_other_orders(rng.fork("orders"), specs)
     return _with_groups(rng.fork("groups"), specs) if rng.fork("circles").chance(RARELY) else specs
+
+
+def with_other_orders(rng: Rng, specs: list[UnitSpec]) -> list[UnitSpec]:
+    """In some runs, add StopAfter=, and let a unit follow a per-node unit that requires it."""
+    found = {spec.unit: spec for spec in specs}
+    for spec in specs:
+        if spec.after and rng.fork("stop", spec.unit).chance(0.15):
+            found[spec.unit] = replace(spec, stop_after=spec.after[-1:])
+        needed = () if spec.is_exclusive or spec.colocate_with else dict.fromkeys(spec.needed)
+        for first in map(found.__getitem__, needed):
+            if first.instances == 1 and rng.fork("follow", spec.unit, first.unit).chance(0.4):
+                found[first.unit] = replace(first, colocate_with=(*first.colocate_with, spec.unit))
+    return list(found.values())
 
 
 def _with_choices(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...]) -> list[UnitSpec]:

@@ -98,6 +98,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An ordering cycle passes through an unannotated unit; systemd breaks it by dropping a job.",
     ),
+    "stop-cycle": (Severity.WARNING, "Other dependencies impose the opposite of the order of StopAfter=."),
     "kill-mode": (
         Severity.ERROR,
         "KillMode=process or none on an exclusive unit: processes may outlive a stop.",

@@ -51,6 +51,7 @@ LIST_KEYS: Final[dict[str, str]] = {
     "OnSuccess": "on_success",
     "RequiresAny": "requires_any",
     "AfterAny": "after_any",
+    "StopAfter": "stop_after",
     "Serialize": "serialize",
     "ColocateWith": "colocate_with",
     "SeparateFrom": "separate_from",

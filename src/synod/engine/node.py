@@ -462,6 +462,7 @@ class Node:
             for unit in around:
                 components.controllers.reconcile(unit)
                 components.rechecks.reconcile(unit)
+                components.reporter.note_waiting(unit)
             for unit in touched:
                 components.drift.reconcile(unit)
                 components.missed_runs.note(unit)

@@ -466,6 +466,8 @@ class Observation:
     For an instance that is still up: whether it has a stop job, for whatever reason.
     """
     oneshot_result: OneshotResult | None = None
+    is_waiting: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the node is one of ``Row.waiting_on``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -171,6 +171,7 @@ def void(
             units.append(unit)
         row.fail_counts.pop(node, None)  # a new incarnation gets a new chance
         row.note_stop_job(node, is_stopped=False)
+        row.note_waiting(node, is_waiting=False)
         if lost_at is None and node not in row.observed and node not in row.found:
             continue
         is_free = adoption.is_per_node(row, node, specs) or (node in row.found and node not in row.reports)
@@ -226,6 +227,7 @@ def _note(
     elif node not in row.observed or observation.active in UP_STATES or observation.active == "failed":
         row.oneshot_results.pop(node, None)  # not for "inactive", which is all that a restarted agent knows
     row.observed[node] = observation.active
+    row.note_waiting(node, is_waiting=observation.is_waiting)
     if not row.is_per_node:
         if row.is_seen_up and not was_up:
             transaction.serves(row)

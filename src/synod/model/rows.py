@@ -47,6 +47,8 @@ DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
 2 s and the restart of a hung agent, each with a margin (engine/fencing/lease.py)."""
 RESUME_CONFIRMED_LEVEL: Final = 2
 """The feature level from which ``NodeRow.ignores_disk`` is recorded."""
+WAITING_LEVEL: Final = 2
+"""The feature level from which nodes report ``Row.waiting_on``."""
 LEASED_SHUTDOWN_LEVEL: Final = 2
 """The feature level from which a node keeps its lease and its watchdog while it shuts down."""
 _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)
@@ -197,6 +199,8 @@ class Row:
     """For a per-node unit: the nodes on which a stop job has ended the instance since its start request."""
     unnamed_on: dict[NodeName, int] = field(default_factory=dict, metadata={SINCE: 2})
     """For an idle instance: the nodes on which nothing names it, each with the index of its report."""
+    waiting_on: tuple[NodeName, ...] = field(default=(), metadata={SINCE: 2})
+    """For a per-node unit that starts after one of its followers: the nodes where it is about to run."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -404,6 +408,7 @@ class Row:
         self.job_notes.pop(node, None)
         self.unnamed_on.pop(node, None)
         self.note_stop_job(node, is_stopped=False)
+        self.note_waiting(node, is_waiting=False)
 
     def note_jobs(self, node: NodeName, note: JobNote) -> None:
         """Replace a node's note. A note with the default values removes it."""
@@ -415,6 +420,11 @@ class Row:
         """Add a node to ``stopped_on``, or remove it."""
         if is_stopped != (node in self.stopped_on):
             self.stopped_on = tuple(sorted({*self.stopped_on} ^ {node}))
+
+    def note_waiting(self, node: NodeName, *, is_waiting: bool) -> None:
+        """Add a node to ``waiting_on``, or remove it."""
+        if is_waiting != (node in self.waiting_on):
+            self.waiting_on = tuple(sorted({*self.waiting_on} ^ {node}))
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds, if any."""

@@ -70,6 +70,7 @@ UNIT_LISTS: Final = (
     "requires_any",
     "after_any",
     "serialize",
+    "stop_after",
 )
 """The fields that list units."""
 NODE_LISTS: Final = ("nodes", "avoid_nodes")
@@ -186,6 +187,8 @@ class UnitSpec:
 
     ``instances`` is then None: the unit has no grant, so the log and fencing treat it as a per-node unit.
     """
+    stop_after: tuple[UnitName, ...] = field(default=(), metadata={SINCE: 2})
+    """The units that stop before this unit if both stop, even if this unit starts after them."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):

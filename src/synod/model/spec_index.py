@@ -26,6 +26,7 @@ _ONE_WAY: Final = (
     "wants",
     "binds_to",
     "part_of",
+    "stop_after",
 )
 """The lists that do not affect the start of the units that they name."""
 

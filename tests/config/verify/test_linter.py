@@ -155,7 +155,7 @@ SOUND = {
             "Nodes=x y\nPrefer=x:1 rack=r1:2 name!=z:3 ram<8:-INFINITY ram>=64:-INFINITY\nPriority=5"
         )
     },
-    "cycle": {"a.service": annotated("After=b.service"), "b.service": annotated("Requires=a.service")},
+    "cycle": {"a.service": annotated("After=b.service"), "b.service": annotated("Wants=a.service")},
     "local-requires": {"a.service": annotated(), "b.service": "[Unit]\nBindsTo=a.service\n" + RUN},
     "gate-removed": {
         "a.service": annotated(),

@@ -138,7 +138,19 @@ def test_bad_input_writes_nothing(
     assert (out, error.count("\n"), (tmp_path / "out").exists()) == ("", 1, False)
 
 
-def test_the_order_of_starts_wins_over_that_of_stops(root: Path) -> None:
+def test_an_order_of_stops_yields_to_a_unit_that_starts_in_between(root: Path) -> None:
+    orders = (
+        '<rsc_order id="b" first="m" first-action="promote" then="b" then-action="start"/>'
+        '<rsc_order id="a" first="b" then="a"/>'
+        '<rsc_order id="stop" first="m" first-action="demote" then="a" then-action="stop"'
+        ' symmetrical="false"/>'
+    )
+    found = Imported(root, cib(PROMOTABLE + services("a", "b"), orders))
+    assert found.lines("a.service", "StopAfter") == []
+    assert f"a.service stops before {ROLE}" in found.remarks("incomplete")["order stop"]
+
+
+def test_an_order_of_stops_may_differ_from_that_of_starts(root: Path) -> None:
     orders = "".join(
         f'<rsc_order id="{then}" first="m" first-action="{first}" then="a" then-action="{then}"'
         ' symmetrical="false"/>'
@@ -146,7 +158,8 @@ def test_the_order_of_starts_wins_over_that_of_stops(root: Path) -> None:
     )
     found = Imported(root, cib(PROMOTABLE + services("a"), orders))
     assert found.lines("a.service", *ORDERING) == [f"After={ROLE}", f"Requires={ROLE}"]
-    assert f"a.service stops before {ROLE}" in found.remarks("incomplete")["order stop"]
+    assert found.lines("a.service", "StopAfter") == [f"StopAfter={ROLE}"]
+    assert not found.remarks("incomplete")
 
 
 @pytest.mark.parametrize(

@@ -187,7 +187,7 @@ def test_a_pair_as_in_the_guides_of_pgsqlms(root: Path) -> None:
 <rsc_order id="down" first="m" first-action="demote" then="a" then-action="stop" symmetrical="false"/>"""
     found = Imported(root, cib(pair + primitive("a", "Dummy"), constraints))
     assert {"Instances=all", "AvoidNodes=n3"} <= set(found.lines(OCF))
-    assert "replicate through it" in found.remarks("incomplete")["order down"]
+    assert found.lines("synod-ocf@a.service", "StopAfter") == ["StopAfter=synod-ocf-promoted@r.service"]
 
 
 def test_each_instance_of_a_unique_clone_is_a_unit(root: Path) -> None:

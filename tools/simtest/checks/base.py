@@ -278,6 +278,8 @@ class OrderChecker(Checker):
 
     def _stands_on(self, spec: UnitSpec, provider: UnitName) -> bool:
         """Whether a unit is ordered after a provider that it requires, or that is its last alternative."""
+        if provider in spec.stop_after:
+            return False  # SequenceChecker checks the opposite order
         if provider not in spec.after or provider in spec.needed:
             return provider in spec.after
         others = [(node, name) for node in self._machines for name in spec.requires_any if name != provider]

@@ -15,6 +15,7 @@ from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.effects import Effect
+from synod.model.spec import UnitSpec
 from synod.model.transaction import stopping_cause
 from synod.model.unit_state import DOWN_JOBS, hold_of, subject_of
 from synod.sim.clock import Clock
@@ -43,6 +44,13 @@ def _end(table: Mapping[NodeName, object]) -> tuple[int, NodeName | None]:
     """Return the size and the last key of a dict. A removal or an addition changes at least one of them."""
     assert isinstance(table, dict)
     return len(table), next(reversed(table), None)
+
+
+def _may_yield(specs: Mapping[UnitName, UnitSpec], first: UnitName, then: UnitName) -> bool:
+    """Whether the stop of ``first`` may wait for ``then`` through a third unit, despite StopAfter=."""
+    own = specs.get(first, UnitSpec(unit=first))
+    is_named = any(first in spec.named for name, spec in specs.items() if name != then)
+    return is_named or bool(own.before or own.stop_after or own.propagates_stop_to)
 
 
 class SequenceChecker(Checker):
@@ -103,7 +111,7 @@ class SequenceChecker(Checker):
             return
         for other in self._machines.values():
             for name in other.specs:
-                if self._is_ordered(unit, name) and self._is_known(machine, other, name, "stop", asked_at):
+                if self._stops_first(name, unit) and self._is_known(machine, other, name, "stop", asked_at):
                     raise ViolationError(
                         f"I3 stop: {unit} stops on {machine.name} before {name} has stopped on {other.name}"
                     )
@@ -115,8 +123,9 @@ class SequenceChecker(Checker):
             return
         for name in spec.after:
             for other in self._machines.values():
-                # On its own node an open gate is not enough: the drop-in has After= as well.
-                is_under_way = other is not machine and self._is_known(machine, other, name, "start", now)
+                # On its own node an open gate is not enough, if the drop-in has After= as well.
+                is_gated = other is not machine or name in spec.stop_after
+                is_under_way = is_gated and self._is_known(machine, other, name, "start", now)
                 if is_under_way and self._is_ordered(name, unit) and self._is_to_come(machine, name):
                     raise ViolationError(
                         f"I3 start: {unit} may start on {machine.name} before {name} is up on {other.name}"
@@ -145,6 +154,16 @@ class SequenceChecker(Checker):
         return all(
             earlier in machine.specs and later in machine.specs and earlier in machine.specs[later].after
             for machine in self._machines.values()
+        )
+
+    def _stops_first(self, first: UnitName, then: UnitName) -> bool:
+        """Whether the annotations on all nodes let ``first`` stop before ``then``."""
+        tables = [machine.specs for machine in self._machines.values()]
+        if any(first in specs and then in specs[first].stop_after for specs in tables):
+            return False
+        return self._is_ordered(then, first) or all(
+            then in specs and first in specs[then].stop_after and not _may_yield(specs, first, then)
+            for specs in tables
         )
 
     def _is_known(self, machine: Machine, other: Machine, unit: UnitName, verb: str, at: int) -> bool:

@@ -260,7 +260,8 @@ class Scene:
         yield from (self._provider_obstacle(spec, name) for name in spec.needed)
         if spec.requires_any:
             yield min(self._provider_obstacle(spec, name) for name in spec.requires_any)
-        yield from (self._absence(name) for name in spec.colocate_with if not self.running.get(name))
+        absent = (name for name in spec.colocate_with if not self.running.get(name))
+        yield from (self._absence(name) for name in absent if not self._waiting_for(unit, name))
         yield from (self._stop_obstacle(unit, name) for name in stops_with(self.specs, unit))
         fit = [name for name in self.present if self._is_fit(spec, name) and not self._drained[name]]
         partners = [self.specs[name] for name in spec.colocate_with if name in self.specs]
@@ -318,6 +319,15 @@ class Scene:
             return Verdict.BLOCKED
         return max(self.verdict(unit), Verdict.UNDECIDED) if self.is_wanted(unit) else Verdict.UNDECIDED
 
+    def _waiting_for(self, unit: UnitName, partner: UnitName) -> list[NodeName]:
+        """List the nodes on which an instance of a per-node unit lacks nothing but a unit that is down."""
+        spec = self.specs.get(partner)
+        if spec is None or spec.is_exclusive or spec.needed != (unit,) or self.runs_anywhere(unit):
+            return []
+        has_ties = spec.tickets or spec.requires_any or stops_with(self.specs, partner)
+        is_plain = self.recovers(partner) and not (has_ties or conflicts(self.specs, partner))
+        return self.places(partner) if is_plain and not spec.requisite else []
+
     def _stop_obstacle(self, unit: UnitName, source: UnitName) -> Verdict:
         """Return whether the stop or the end of ``source`` keeps a unit down that does not need it."""
         if self.running[source]:
@@ -354,9 +364,8 @@ class Scene:
         if not spec.is_exclusive:
             return [name for name in nodes if self.is_wanted(unit, name)]
         nodes = [name for name in nodes if self._has_room(spec, name)]
-        beside = [
-            name for name in nodes if all(name in self.running.get(one, ()) for one in spec.colocate_with)
-        ]
+        homes = [self.running.get(one) or self._waiting_for(unit, one) for one in spec.colocate_with]
+        beside = [name for name in nodes if all(name in one for one in homes)]
         return beside or [name for name in nodes if self._takes_group(unit, name)]
 
     def is_complete(self, unit: UnitName) -> bool:

@@ -6,6 +6,7 @@ only a warning. Source: systemd.unit(5).
 """
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -22,6 +23,7 @@ _NEEDS: Final = {
     "Requisite": "requires-without-after",
     "BindsTo": "binds-to-without-after",
 }
+_CHOICES: Final = ("RequiresAny", "AfterAny")
 
 
 def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
@@ -55,14 +57,20 @@ def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]
 
 
 def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
-    """Report each ordering or colocation cycle once, at an annotation that is part of it."""
+    """Report each cycle of starts, placements or stops once, at an annotation that is part of it."""
     asked = dict.fromkeys(subjects)
-    for word, found in (("after", graph.order(view.units, view.host)), ("with", list(_colocations(view)))):
+    for word, found in (
+        ("after", graph.order(view.units, view.host)),
+        ("with", _edges(view, "ColocateWith")),
+    ):
         # The agent loads only the annotated units, and must find the same errors.
         inner = [edge for edge in found if view.annotation(edge.later) and view.annotation(edge.earlier)]
         outer = (one for one in graph.cycles(found) if not all(view.annotation(edge.later) for edge in one))
         for code, group in ("cycle", graph.cycles(inner)), ("local-cycle", outer):
             yield from (_told(code, word, one) for one in group if any(edge.later in asked for edge in one))
+    for code, word, found in ("cycle", "waits for", _waits(view)), ("stop-cycle", "before", _stops(view)):
+        told = (one for one in graph.cycles(found) if any(edge.later in asked for edge in one))
+        yield from (_told(code, word, one) for one in told)
 
 
 def _told(code: str, word: str, circle: tuple[graph.Edge, ...]) -> Finding:
@@ -70,14 +78,62 @@ def _told(code: str, word: str, circle: tuple[graph.Edge, ...]) -> Finding:
     local = [f"{step.file}:{step.line}" for step in circle[1:] if step.file and not step.is_annotated]
     hint = f"local ordering in {', '.join(local)}" if local else ""
     told = f" {word} ".join([*members, members[0]])
-    return finding(code, told, file=edge.file, line=edge.line, unit=edge.later, hint=hint)
+    unit = edge.earlier if code == "stop-cycle" else edge.later  # the unit that has the line
+    return finding(code, told, file=edge.file, line=edge.line, unit=unit, hint=hint)
 
 
-def _colocations(view: View) -> Iterator[graph.Edge]:
-    """Yield an edge for each ColocateWith=, because the named unit has to be placed first."""
-    for name in sorted(view.units):
-        annotation = view.annotation(name)
-        for mention in annotation.of("ColocateWith") if annotation is not None else ():
-            yield graph.Edge(
-                later=name, earlier=mention.value, file=mention.file, line=mention.line, is_annotated=True
-            )
+def _edges(view: View, *keys: str) -> list[graph.Edge]:
+    """List an edge from each annotated unit to each unit that it names in these keys."""
+    annotations = filter(None, map(view.annotation, sorted(view.units)))
+    return [
+        graph.Edge(later=one.unit, earlier=said.value, file=said.file, line=said.line, is_annotated=True)
+        for one in annotations
+        for key in keys
+        for said in one.of(key)
+        if said.value != one.unit
+    ]
+
+
+def _turned(edge: graph.Edge) -> graph.Edge:
+    return replace(edge, later=edge.earlier, earlier=edge.later)
+
+
+def _context(edges: Iterable[graph.Edge]) -> list[graph.Edge]:
+    """Return edges that may be part of a cycle, but at which it is not reported."""
+    return [graph.Edge(later=edge.later, earlier=edge.earlier) for edge in edges]
+
+
+def _waits(view: View) -> list[graph.Edge]:
+    """List what the gates wait for. A cycle of orderings alone is reported as such.
+
+    Unlike PID 1, a gate waits for a required unit even without After=. And a floating unit is elected only
+    on a node where the per-node units of its ColocateWith= are up.
+    """
+    orders = _context([*_edges(view, "After"), *map(_turned, _edges(view, "Before"))])
+    known = {(edge.later, edge.earlier) for edge in orders}
+    needs = _edges(view, *_NEEDS)
+    for edge in _edges(view, "ColocateWith"):
+        own, other = view.spec(edge.later), view.spec(edge.earlier)
+        if own is not None and own.is_floating and other is not None and not other.is_placed:
+            needs.append(edge)
+    found = [*orders, *(edge for edge in needs if (edge.later, edge.earlier) not in known)]
+    choices: dict[tuple[str, str], list[graph.Edge]] = {}
+    for key in _CHOICES:
+        for edge in _edges(view, key):
+            choices.setdefault((edge.later, key), []).append(edge)
+    return [*found, *graph.without_exit(found, list(choices.values()))]
+
+
+def _stops(view: View) -> list[graph.Edge]:
+    """List the orders of stops, in which ``later`` stops first; empty if no unit has StopAfter=."""
+    if "StopAfter" not in view.pairs:
+        return []
+    explicit = _edges(view, "StopAfter")
+    known = {(edge.later, edge.earlier) for edge in explicit}
+    needs = (
+        edge for edge in _edges(view, *_NEEDS, "RequiresAny") if (edge.later, edge.earlier) not in known
+    )
+    orders = graph.order(view.units, view.host, is_of_stops=True)
+    local = (edge for edge in orders if not edge.is_annotated)
+    annotated = (edge for edge in orders if edge.is_annotated)
+    return [*map(_turned, explicit), *local, *_context([*annotated, *needs])]

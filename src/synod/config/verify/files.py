@@ -39,6 +39,7 @@ _OURS: Final = (
     "DependencyTimeoutSec",
     "RequiresAny",
     "AfterAny",
+    "StopAfter",
     "Serialize",
     "Uses",
     "Spread",

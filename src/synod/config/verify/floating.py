@@ -27,6 +27,7 @@ _OF_THE_LOG: Final = (
     "PreferApart",
     "RequiresAny",
     "AfterAny",
+    "StopAfter",
     *_MUTUAL,
 )
 """The lists that only the planner or the log can enforce."""

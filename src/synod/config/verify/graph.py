@@ -51,14 +51,17 @@ class Edge:
     is_annotated: bool = False
 
 
-def order(units: Mapping[UnitName, LoadedUnit], host: Host) -> list[Edge]:
-    """Return every ordering between the units, in order of their names."""
+def order(units: Mapping[UnitName, LoadedUnit], host: Host, *, is_of_stops: bool = False) -> list[Edge]:
+    """Return every ordering between the units, in order of their names.
+
+    With ``is_of_stops``, each After= of an annotation is left out that its StopAfter= reverses.
+    """
     found: dict[tuple[str, str], Edge] = {}
     parts = _parts(units, host)
     gated = {*parts, *(name for name, unit in units.items() if unit.annotation is not None)}
     for name in sorted(units):
         unit = units[name]
-        own = (parts[name],) if name in parts else _annotated(unit)
+        own = (parts[name],) if name in parts else _annotated(unit, is_of_stops=is_of_stops)
         for edge in (*own, *_written(unit, gated, host), *_implicit(unit, units, gated, host)):
             kept = found.get((edge.later, edge.earlier))
             if edge.later != edge.earlier and (
@@ -78,9 +81,7 @@ def ordered_with(unit: LoadedUnit, host: Host) -> list[str]:
 
 def cycles(edges: list[Edge]) -> Iterator[tuple[Edge, ...]]:
     """Yield a shortest cycle through each annotated edge that is in a cycle, once for each set of units."""
-    onward: dict[str, list[Edge]] = {}
-    for edge in edges:
-        onward.setdefault(edge.later, []).append(edge)
+    onward = _onward(edges)
     component = _components(onward)
     seen: dict[tuple[str, ...], bool] = {}
     for edge in edges:
@@ -93,12 +94,35 @@ def cycles(edges: list[Edge]) -> Iterator[tuple[Edge, ...]]:
             yield circle
 
 
-def _annotated(unit: LoadedUnit) -> Iterator[Edge]:
+def without_exit(edges: list[Edge], choices: list[list[Edge]]) -> list[Edge]:
+    """Return the edges of those choices whose alternatives all lead back to the unit that has the choice.
+
+    A choice lists the edges of a key such as RequiresAny=, of which a single one has to be satisfied.
+    """
+    while choices:
+        chosen = [edge for choice in choices for edge in choice]
+        component = _components(_onward([*edges, *chosen]))
+        left = [one for one in choices if all(component[e.later] == component[e.earlier] for e in one)]
+        if len(left) == len(choices):
+            return chosen
+        choices = left
+    return []
+
+
+def _onward(edges: list[Edge]) -> dict[str, list[Edge]]:
+    onward: dict[str, list[Edge]] = {}
+    for edge in edges:
+        onward.setdefault(edge.later, []).append(edge)
+    return onward
+
+
+def _annotated(unit: LoadedUnit, *, is_of_stops: bool) -> Iterator[Edge]:
     if unit.annotation is None:
         return
     origin = unit.annotation
     yield Edge(later=unit.name, earlier=ANCHOR, file=origin.file, line=origin.line, is_annotated=True)
-    for mention in origin.of("After"):
+    reversed_names = [mention.value for mention in origin.of("StopAfter") if is_of_stops]
+    for mention in (one for one in origin.of("After") if one.value not in reversed_names):
         yield Edge(
             later=unit.name, earlier=mention.value, file=mention.file, line=mention.line, is_annotated=True
         )

@@ -66,6 +66,7 @@ LISTS = (
     "BindsTo",
     "Upholds",
     "RequiresAny",
+    "StopAfter",
     "PropagatesReloadTo",
     "ReloadPropagatedFrom",
 )
@@ -226,7 +227,8 @@ class Annotation:
             *self.late(),
             *self.proof(self.conditions(name)),
         ]
-        after = self.lists["After"]
+        # After= would make PID 1 stop this unit first. Without it, the gate alone orders the starts.
+        after = {other: True for other in self.lists["After"] if other not in self.lists["StopAfter"]}
         for key, edge, mirror in (
             ("Requires", "Requires", "synod-mirror@"),
             ("Wants", "Wants", "synod-mirror@"),

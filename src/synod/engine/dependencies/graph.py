@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Queries on the dependency graph of the adopted annotations: which units stop together, and in which order.
 
-The graph imposes three kinds of rules:
+The graph imposes four kinds of rules:
 
 - Stop propagation. Units that need a unit, or are PartOf= it, stop when that unit stops. They stop before
   it. The exception is a PartOf= unit on which the stopping unit itself depends: it stops afterwards.
@@ -10,10 +10,13 @@ The graph imposes three kinds of rules:
   of a restart, a move, a shutdown, a stop propagated from a third unit, or the stop of a single instance. So
   the stop barrier queries that node. The later unit is allowed to keep running, so a node that cannot reply
   does not delay the stop.
+- StopAfter= reverses both orders for two units. A stop still propagates at the same moment, but the barrier
+  of the provider does not wait for the dependent. Instead, that of the dependent waits for the provider.
 - Start order. A start waits for the stop of any unit that is ordered before or after the starting unit. This
   is decided from the log alone.
 """
 
+from collections.abc import Iterable
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -27,6 +30,7 @@ from synod.model.rows import NodeRow, Row, barred
 from synod.model.tickets import is_replaced_by
 from synod.model.transaction import is_reached_by_stop
 from synod.model.unit_state import DOWN_JOBS, MOVING_STATES, UP_STATES
+from synod.planner.units.groups import all_followers
 
 SHUTDOWN_JOB_USEC: Final = Usec(2 * USEC_PER_SEC)
 """How long a barrier waits, during a shutdown, for a unit that has no stop job.
@@ -70,6 +74,13 @@ def all_dependencies(view: NodeView, unit: UnitName) -> dict[UnitName, None]:
     return found
 
 
+def starts_after_follower(view: NodeView, unit: UnitName) -> bool:
+    """Whether a per-node unit waits for a unit that is placed only beside one of its instances."""
+    if unit not in view.state.edges.followed_by or view.is_exclusive(unit) or view.is_floating(unit):
+        return False
+    return not all_dependencies(view, unit).keys().isdisjoint(all_followers(view.state, unit))
+
+
 def may_run_instance(view: NodeView, row: Row, node: NodeRow) -> bool:
     """Whether a barrier must query this node, because it may run an instance of a per-node unit.
 
@@ -102,16 +113,27 @@ def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provid
     )
 
 
+def stop_after(view: NodeView, unit: UnitName) -> tuple[UnitName, ...]:
+    """Return the StopAfter= of a unit's adopted annotation."""
+    spec = view.row(unit).spec
+    return spec.stop_after if spec is not None else ()
+
+
 def ordered_after(view: NodeView, unit: UnitName) -> list[UnitName]:
-    """List the units that are only ordered after this unit.
+    """List the units that only an ordering makes stop before this unit: their After=, or its StopAfter=.
 
     Units that stop with this unit are left out, and so are units whose own stop waits for this unit.
     """
-    later = view.state.edges.before.get(unit)
+    later = dict.fromkeys(_stopping_first(view, unit, view.state.edges.before.get(unit, ())))
     if not later:
         return []
     propagated = propagated_stops(view, unit)
     return [name for name in later if name not in propagated and not _waits_for(view, name, unit)]
+
+
+def _stopping_first(view: NodeView, unit: UnitName, later: Iterable[UnitName]) -> list[UnitName]:
+    """Apply StopAfter= to the units that would stop before a unit without that key."""
+    return [*(name for name in later if unit not in stop_after(view, name)), *stop_after(view, unit)]
 
 
 def _waits_for(view: NodeView, unit: UnitName, other: UnitName) -> bool:
@@ -119,7 +141,8 @@ def _waits_for(view: NodeView, unit: UnitName, other: UnitName) -> bool:
     found, queue = dict[UnitName, None](), [unit]
     while queue and other not in found:
         name = queue.pop()
-        dependents = (*propagated_stops(view, name), *view.state.edges.before.get(name, ()))
+        later = (*propagated_stops(view, name), *view.state.edges.before.get(name, ()))
+        dependents = _stopping_first(view, name, later)
         queue += [candidate for candidate in dependents if candidate not in found]
         found |= dict.fromkeys(dependents)
     return other in found

@@ -21,6 +21,9 @@ A unit that is PartOf= the provider normally stops like a dependent, before the 
 itself needs that unit or is ordered after it, the unit stops after the provider, and its stop is called
 *deferred*. The log propagates a stop to such a unit (model/transaction.py), and this module propagates only
 a restart.
+
+A dependent that names the provider in StopAfter= gets its stop job in step 3 too, but the reply does not
+wait for it. The barrier of that dependent then waits until the provider is down.
 """
 
 from collections.abc import Mapping
@@ -39,6 +42,7 @@ from synod.engine.dependencies.graph import (
     ordered_after,
     propagated_stops,
     reachable_hosts,
+    stop_after,
 )
 from synod.engine.dependencies.mirror_stops import MirrorStops
 from synod.engine.dependencies.readiness import Readiness
@@ -55,6 +59,8 @@ EXTENSION_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The timeout extension that a hold gets with each resend, while all awaited nodes are reachable."""
 CHILD_DELAY_USEC: Final = Usec(3500 * USEC_PER_MSEC)
 """How long a child may rely on a parent's quorum: the stream's timeout, and the time for a failover."""
+STOP_AFTER_USEC: Final = Usec(30 * USEC_PER_SEC)
+"""How long StopAfter= waits for a stop that does not begin. PID 1 may have the opposite order."""
 FEW_NODES: Final = 8
 """While more nodes are awaited, their list is computed only for each resend, and not for each reply."""
 
@@ -95,6 +101,8 @@ class _ServedBarrier:
     is_restart: bool = False
     jobs: dict[int, None] = field(default_factory=dict)
     awaits_log: bool = False
+    progressed_at: int = 0
+    """When a unit of StopAfter= was last seen to be stopping, in microseconds on this node's clock."""
 
 
 class StopBarriers:
@@ -116,6 +124,8 @@ class StopBarriers:
         self.mirror_stops: Final = MirrorStops(view)
         self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
         """Propagated restarts by job number: the restarted unit, and the unit whose restart caused it."""
+        self._unawaited: dict[UnitName, None] = {}
+        """Dependents that a barrier stops without waiting for them (StopAfter=), until they are down."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -278,6 +288,7 @@ class StopBarriers:
             name
             for name in self._view.state.edges.before.get(unit, {})
             if name not in propagated
+            and unit not in stop_after(self._view, name)
             and (self._view.row(name).desired is Desired.STOPPED or self._is_restarted_by(unit, name))
         ]
         return [*propagated, *later]
@@ -386,10 +397,23 @@ class StopBarriers:
             is_observed = not view.observed(name).is_gone or view.jobs.is_being_started(name)
             note = self.note_stopped_by if is_observed else self.mirror_stops.note_unobserved
             note(name, message.unit)
-            if self._may_stop(name):
+            if message.unit in stop_after(view, name):
+                if self._may_stop(name):
+                    view.jobs.stop(name)
+                self._unawaited[name] = None
+            elif self._may_stop(name):
                 served.jobs[view.jobs.stop(name, self._stop_done)] = None
         view.outbox.enqueue([message.unit])
         return self._serve_further(served)
+
+    def _repeat_unawaited_stop(self, unit: UnitName) -> None:
+        """Request a stop job again that was lost, or that had to wait for the unit's own barrier."""
+        view, observed = self._view, self._view.observed(unit)
+        has_job = bool(observed.job) or view.jobs.is_being_stopped(unit)
+        if unit not in self._stopped_by or observed.is_down or unit in view.stop_failed:
+            self._unawaited.pop(unit, None)
+        elif observed.is_up and not has_job and not self.is_awaited(unit):
+            view.jobs.stop(unit)
 
     def _stop_done(self, done: JobDone) -> None:
         """Continue with the barrier that requested a stop job, unless that barrier has ended."""
@@ -400,6 +424,8 @@ class StopBarriers:
 
     def advance_served(self) -> None:
         """Advance every served barrier: its dependents may be down by now, or have another provider."""
+        for unit in list(self._unawaited):
+            self._repeat_unawaited_stop(unit)
         for served in list(self._served.values()):
             self._serve_further(served)
 
@@ -424,20 +450,34 @@ class StopBarriers:
             view.outbox.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
 
     def _must_catch_up(self, served: _ServedBarrier) -> bool:
-        """Whether a dependent relies on an alternative that an entry not yet applied here may stop."""
+        """Whether an entry not yet applied here may stop an alternative, or a unit of StopAfter=."""
         view = self._view
         if view.state.applied >= served.index or not self._log_core.quorate:
             return False
+        if any(not view.observed(name).is_down for name in stop_after(view, served.unit)):
+            return True
         users = (*propagated_stops(view, served.unit), *served.ordered_after)
         return any(
             not view.observed(name).is_down and self._has_alternative(name, served.unit) for name in users
         )
 
     def _awaits_ordered_stops(self, served: _ServedBarrier) -> bool:
-        stopping = (
-            name for name in served.ordered_after if is_about_to_stop(self._view, name, served.begun)
-        )
+        stopping = (name for name in served.ordered_after if self._is_stop_awaited(served, name))
         return any(not self._has_alternative(name, served.unit) for name in stopping)
+
+    def _is_stop_awaited(self, served: _ServedBarrier, unit: UnitName) -> bool:
+        """Whether a barrier waits for a local unit of its ``ordered_after``."""
+        view, observed, grant = self._view, self._view.observed(unit), self._view.grant(unit)
+        is_stopping = is_about_to_stop(view, unit, served.begun)
+        if unit not in stop_after(view, served.unit) or observed.is_still:
+            return is_stopping
+        if observed.active == "deactivating" or self.is_awaited(unit):
+            served.progressed_at = view.now
+        is_due = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
+        is_due = is_due and unit not in view.stop_failed
+        return (is_stopping or is_due) and view.now < max(
+            served.begun, served.progressed_at
+        ) + STOP_AFTER_USEC
 
     def _has_alternative(self, unit: UnitName, provider: UnitName) -> bool:
         return has_alternative(self._view, self._readiness, unit, provider)
@@ -455,6 +495,8 @@ class StopBarriers:
         """
         observed = self._view.observed(unit)
         if observed.is_down and not observed.is_populated and observed.job in ("", "start"):
+            return False
+        if provider in stop_after(self._view, unit):
             return False
         if unit in propagated_stops(self._view, provider):
             is_later = unit in self._view.state.edges.before.get(provider, {})

@@ -21,6 +21,7 @@ from synod.base.ids import UnitName
 from synod.base.usec import NEVER, USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
+from synod.engine.dependencies.graph import starts_after_follower
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.jobs.prefetch import Prefetch
@@ -178,6 +179,7 @@ class GracePeriod:
         if any(self._view.row(name).disks for name in near):
             return Usec(self._view.now + GRACE_USEC)  # a node may be about to report that a device is free
         is_alone = any(not self._view.row(name).is_wanted for name in partners)
+        is_alone = is_alone or starts_after_follower(self._view, unit)  # this node has yet to report that
         return Usec(self._view.now + COLOCATION_USEC) if is_alone else NEVER
 
 

@@ -18,6 +18,7 @@ from synod.base.ids import UnitName
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.conflicts import has_claim, is_contested
+from synod.engine.dependencies.graph import starts_after_follower
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
@@ -28,7 +29,7 @@ from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
-from synod.model.rows import Grant, barred
+from synod.model.rows import WAITING_LEVEL, Grant, barred
 from synod.model.saved_state import SavedPerNodeRun
 from synod.model.unit_state import UP_STATES, LocalUnit, hold_of
 
@@ -414,6 +415,19 @@ class PerNodeController:
         is_unhandled = row.is_wanted and handled < row.revision
         is_intended = is_unhandled or unit in self.pending or unit in self._barriers.stopped_by
         return is_intended and self._may_be_here(unit)
+
+    def is_waiting(self, unit: UnitName) -> bool:
+        """Return ``Observation.is_waiting``: whether a follower may be placed here before the unit is up.
+
+        The result does not depend on whether the follower is up, or the two would stop each other in turn.
+        """
+        view, seen = self._view, self._view.observed(unit)
+        if view.state.level < WAITING_LEVEL or seen.is_up or not starts_after_follower(view, unit):
+            return False
+        if self.recovery.is_pausing(unit) or self._causes.awaited_provider(unit) is not None:
+            return False
+        is_starting = seen.is_called or view.jobs.is_being_started(unit)
+        return self.is_pending(unit) or (is_starting and self._may_be_here(unit))
 
     def cancel(self, unit: UnitName) -> None:
         """Cancel the pending start of an instance, and count the last start request as carried out."""

@@ -446,6 +446,13 @@ class Reporter:
             self._observe(unit, self._state(unit))
             self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
+    def note_waiting(self, unit: UnitName) -> None:
+        """Report at once that an instance waits for its follower, and soon that it no longer does."""
+        view, is_waiting = self._view, self._per_node.is_waiting(unit)
+        if is_waiting != (view.me in view.row(unit).waiting_on) and not view.observed(unit).is_unclear:
+            self._observe(unit, self._state(unit))
+            self._observe_at = view.now if is_waiting else self._observe_at or Usec(view.now + OBSERVE_USEC)
+
     def recheck(self, unit: UnitName) -> None:
         """Check a queued unit at the next report, and report the state of a pre-existing instance.
 
@@ -484,6 +491,7 @@ class Reporter:
         me = self._view.me
         is_unsure = row.unit in self._releasing_claims or (me in row.found and active in DOWN_STATES)
         is_changed = row.observed.get(me) != active
+        is_changed = is_changed or (me in row.waiting_on) != self._per_node.is_waiting(row.unit)
         return is_changed or is_unsure or self._oneshot_results.unreported(row.unit) is not None
 
     def _is_early(self, unit: UnitName, active: str) -> bool:
@@ -514,7 +522,11 @@ class Reporter:
         known = ((unit, self._observed[unit]) for unit in self._changed if unit in view.state.rows)
         to_report = [
             Observation(
-                unit=unit, active=active, is_stopped=self._is_stopped(unit), oneshot_result=unreported(unit)
+                unit=unit,
+                active=active,
+                is_stopped=self._is_stopped(unit),
+                oneshot_result=unreported(unit),
+                is_waiting=self._per_node.is_waiting(unit),
             )
             for unit, active in known
             if unit not in unused and self._is_unreported(view.state.rows[unit], active)

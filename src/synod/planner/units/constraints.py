@@ -154,14 +154,16 @@ def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Place
     for other in spec.colocate_with:
         if is_done_for(state, other, spec.unit, node):
             continue
+        row = state.rows.get(other)
         if not is_at(state, other, node, placed):
-            row = state.rows.get(other)
             is_per_node = row is not None and row.is_per_node
             yield Reason(
                 -INFINITY, f"ColocateWith={other}, which is not {'up' if is_per_node else 'placed'} there"
             )
         elif _is_up_elsewhere(state, other, node, placed):
             yield Reason(1 - INFINITY, f"ColocateWith={other}, which is up elsewhere and not yet there")
+        elif row is not None and node in row.waiting_on and node in row.fail_counts:
+            yield Reason(1 - INFINITY, f"ColocateWith={other}, which has failed there")
     for other in sorted(
         dict.fromkeys((*spec.separate_from, *state.edges.separated_from.get(spec.unit, ())))
     ):
@@ -190,8 +192,8 @@ def is_done_for(state: ClusterState, other: UnitName, unit: UnitName, node: Node
 def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -> bool:
     """Whether an instance of a unit is on a node and is not leaving it, or will be there.
 
-    A per-node unit has no grants. It counts as present on an allowed node if it is up there, or if it should
-    run and has not been reported down there since its start was requested.
+    A per-node unit has no grants. It counts as present on an allowed node if it is up there, if it should
+    run and has not been reported down there since its start was requested, or if it waits for a follower.
     """
     row = state.rows.get(unit)
     if row is not None and keeps_failing(row, node):
@@ -203,7 +205,7 @@ def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -
     if node not in row.reports or barred(row.spec, state.nodes[node]):
         return False
     is_coming = row.is_due and not row.has_ended_on(node) and node not in row.errors
-    return row.observed.get(node) in UP_STATES or is_coming
+    return row.observed.get(node) in UP_STATES or is_coming or node in row.waiting_on
 
 
 def keeps_failing(row: Row, node: NodeName) -> bool:

@@ -108,6 +108,7 @@ def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = Fa
     """Return a unit with the generator's drop-in; ``remote`` lists the units that Nodes= excludes here."""
     gate = gate_of(spec.unit)
     requires, wants, after = [gate], [hold_of(spec.unit)], [gate]
+    earlier = [name for name in spec.after if name not in spec.stop_after]
     for names, mirror, found in (
         (() if spec.is_exclusive else spec.requires, mirror_of, requires),
         ((*spec.wants, *spec.upholds, *spec.requires_any), mirror_of, wants),
@@ -115,7 +116,7 @@ def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = Fa
     ):
         for name in () if spec.is_floating else names:
             found.append(mirror(name))
-            if name in spec.after and mirror(name) not in after:
+            if name in earlier and mirror(name) not in after:
                 after.append(mirror(name))
     mirrored = remote.intersection((*spec.requires, *spec.binds_to))
     needs = (GRANT + spec.unit, LEASE) if spec.is_exclusive else (GRANT + spec.unit,)
@@ -123,7 +124,7 @@ def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = Fa
         unit=spec.unit,
         requires=tuple(requires),
         wants=tuple(wants),
-        after=(*after, *(name for name in spec.after if name not in mirrored)),
+        after=(*after, *(name for name in earlier if name not in mirrored)),
         before=(DRAIN, *spec.before),
         needs=needs,
         passes_reload=passes_reload or bool(spec.propagates_reload_to),

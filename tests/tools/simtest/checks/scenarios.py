@@ -156,6 +156,16 @@ def start_without_a_provider_that_it_requires() -> None:
     systemctl(world, "c", "start", "web")
 
 
+def stop_that_comes_last() -> None:
+    world = cluster(on("db", "a"), on("web", "b", wants="db", after="db", stop_after="db"))
+    behave(world, "db", stop_usec=3 * SEC)
+    systemctl(world, "c", "start", "web")
+    world.run(3 * SEC)
+    world.systemctl("a", "stop", u("db"))
+    world.run(SEC)
+    systemctl(world, "b", "stop", "web")
+
+
 def two_that_take_turns() -> None:
     world = cluster(on("db", "a"), on("web", "b", wants="db", serialize="db"))
     for name in ("db", "web"):

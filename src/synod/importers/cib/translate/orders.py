@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Translates order constraints to Requires=, After= and their relatives.
 
-After= orders both the starts and, in reverse, the stops. Pacemaker can order each separately. If the two
-contradict each other, the order of the starts is kept: no unit then runs without what it needs.
+After= orders both the starts and, in reverse, the stops. Pacemaker can order each separately. An order of
+stops that differs becomes StopAfter=, unless a third unit that starts between the two prevents that.
 """
 
 from itertools import product
@@ -47,7 +47,7 @@ def translate_orders(loaded: Loaded, result: Translation) -> None:
         else:
             earlier = [unit for name in firsts for unit in _units(result, name, order.first_action)]
             for first, then in product(earlier, reversed(dependents)):
-                _order_others(element, order, first, then, result)
+                _order_others(element, order, (first, then), [*earlier, *dependents], result)
 
 
 def _is_of_starts(order: Order | Gate) -> bool:
@@ -87,30 +87,41 @@ def _order_starts(
         if _is_required(order):
             result.say(then, f"Requires{suffix}", first + count)
         if order.rules & ONE_WAY:
-            result.change(element, f"{what}: symmetrical=false", f"{then} also stops before {first} does")
+            result.change(element, f"{what}: symmetrical=false", f"{then} also stops when {first} does")
 
 
-def _order_others(element: Element, order: Order | Gate, first: str, then: str, result: Translation) -> None:
-    """Translate a serialization, or an order of which at least one action is a stop or a demotion."""
-    what = f"order {element.id}"
+def _order_others(
+    element: Element, order: Order | Gate, pair: tuple[str, str], named: list[str], result: Translation
+) -> None:
+    """Translate a serialization, or an order of which at least one action is a stop or a demotion.
+
+    ``pair`` has two of the units ``named`` that the order applies to.
+    """
+    what, (first, then) = f"order {element.id}", pair
     result.tick(element)
     if first == then:
         return
     if order.rules & IF_NEEDED_THERE:
         result.say(then, "Serialize", first)
         return
-    is_reversed = first in result.reach(then, *_ORDERING)
+    earlier = result.reach(then, *_ORDERING)
+    is_reversed = first in earlier
+    is_contrary = is_reversed and order.then_action not in UP
+    others = (name for name in earlier if is_contrary and name not in named)
+    between = next((name for name in others if first in result.reach(name, *_ORDERING)), None)
     if order.first_action in UP:
         result.drop(element, what, f"the stop of {then} does not wait for the start of {first}")
-    elif is_reversed and order.then_action not in UP:
-        hint = f"{then} stops before {first}, not after it, because it starts after it"
+    elif between is not None:
+        hint = f"{then} stops before {first}, not after it, because {between} starts between them"
         if first in result.bases:  # the guides of pgsqlms have this order for the address of the replication
             result.leave(element, what, f"{hint}; a switchover fails if the standbys replicate through it")
         else:
             result.drop(element, what, hint)
     else:
         # With After= in either direction, a stop comes before a start.
-        if not is_reversed and then not in result.reach(first, *_ORDERING):
+        if is_contrary:
+            result.say(then, "StopAfter", first)
+        elif not is_reversed and then not in result.reach(first, *_ORDERING):
             result.say(first, "After", then)
             result.change(element, what, f"{first} also starts after {then}")
         if order.rules & (PULLS | ONE_WAY):
