@@ -129,6 +129,7 @@ QUERIES = {
         complete(Status, {"node": "n", "nodes": [{"name": "n", "attributes": {}}]}),
     ),
     ("plan",): ("state", {"units": []}, {"node": "n", "active": [], "image": IMAGE}),
+    ("-q", "rebalance"): ("state", {}, {"node": "n", "active": [], "image": IMAGE}),
     ("why", "db"): ("why", {"unit": "db.service"}, complete(Explanation, {"text": "because", "nodes": {}})),
 }
 

@@ -58,6 +58,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.why:why",
         "Explain why a unit runs where it does, or why it is not running, node by node.",
     ),
+    "rebalance": (
+        "synod.cli.verbs.rebalance:rebalance",
+        "Move running units to the nodes where they have a higher score, or that have less to do.",
+    ),
     "list-dependencies": (
         "synod.cli.verbs.analyze.commands:list_dependencies",
         "Show the units that a unit requires or wants, and where they run.",
@@ -173,7 +177,7 @@ GROUPS: Final = (
     ),
     ("Problems", ("monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed")),
     ("Analysis", ("list-dependencies", "dot", "critical-chain", "plot")),
-    ("Units", ("start", "stop", "restart", "move", "adopt")),
+    ("Units", ("start", "stop", "restart", "move", "rebalance", "adopt")),
     (
         "Nodes",
         (

@@ -152,7 +152,7 @@ class UnitSpec:
     is_managed: bool = True
     """Whether the cluster recovers, moves and stops the unit without a request (Manage=)."""
     fails_back: bool = False
-    """Whether the unit moves to a preferred node when that node returns (Failback=)."""
+    """Whether the unit moves with its group to a better node when a node returns (Failback=)."""
     tickets: tuple[str, ...] = ()
     """The tickets that must be granted before the unit starts."""
     stops_without_ticket: bool = True
@@ -223,6 +223,11 @@ class UnitSpec:
         """Whether this is a per-node unit whose start waits for no other unit and for no ticket."""
         has_ties = self.awaited or self.requisite or self.conflicts or self.tickets or self.absent_tickets
         return not (self.is_placed or has_ties)
+
+    @property
+    def staying_score(self) -> int:
+        """The points for a running unit's own node. The default stickiness only breaks a tie, so it is 0."""
+        return 0 if self.stickiness == STICKINESS_DEFAULT else self.stickiness
 
     @property
     def has_checks_on(self) -> bool:

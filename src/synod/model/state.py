@@ -114,6 +114,7 @@ from synod.model.tickets import Ticket, apply_set_ticket, apply_shared_ticket, h
 from synod.model.timers import ReportTimer
 from synod.model.transaction import PROVIDERS_LEVEL, Transaction, is_meant_to_run, is_needed
 from synod.model.unit_recovery import (
+    FAILBACK_LEVEL,
     RETRY_LEVEL,
     count_failures,
     forget,
@@ -218,9 +219,13 @@ class ClusterState:
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
         if change.nodes and all(level > self.level for level in self._levels()):
-            level = min(self._levels(), default=self.level)
-            self.properties, self.level = self.properties_at(level), level
+            self._raise_level(min(self._levels(), default=self.level))
         return change
+
+    def _raise_level(self, level: int) -> None:
+        for row in self.rows.values() if self.level < FAILBACK_LEVEL <= level else ():
+            row.may_fail_back = False  # the restarts of the upgrade are no occasion for the new rule
+        self.properties, self.level = self.properties_at(level), level
 
     def _is_move_over(self, row: Row, target: NodeName) -> bool:
         """Whether a floating unit has arrived on a node, or will not. No grant ends its move."""

@@ -40,6 +40,8 @@ from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row, barred
 from synod.model.spec import FAILURE_EXPIRE_DEFAULT, Reaction
 from synod.model.spec_index import SpecIndex
 
+FAILBACK_LEVEL: Final = 2
+"""The feature level from which all scores of a group count for Failback=yes, and not only Prefer=."""
 RETRY_LEVEL: Final = 2
 """The feature level from which invariant 3 holds. Before, the log treats every unit as a batch unit."""
 PAUSE_MAX_SEC: Final = 60

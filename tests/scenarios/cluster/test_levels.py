@@ -149,3 +149,23 @@ def test_an_upgraded_cluster_keeps_demanding_the_proof_of_its_devices(is_restore
     world.network.isolate(lambda name: name == home, tuple(world.machines))
     world.run(30 * SEC)
     assert where(world, "db") == home
+
+
+def test_an_upgrade_is_no_occasion_for_a_failback_by_the_scores_of_a_follower(versions: Versions) -> None:
+    world = versions.world
+    systemctl(world, "a", "start", "db")
+    other = "b" if where(world, "db") == "a" else "a"
+    specs = [spec("db", fails_back=True), spec("web", colocate_with="db", prefer=f"{other}:10")]
+    for name in "abcd":
+        world[name].reload({one.unit: one for one in specs})
+    world.run(3 * SEC)
+    assert systemctl(world, "a", "start", "web").status == 0
+    order = Order(world)
+    for name in "abcd":
+        versions.levels[name] = 2
+        world[name].stop_agent()
+        world.run(3 * SEC)
+        world[name].start_agent()
+        world.run(3 * SEC)
+    assert state(world).level == 2
+    assert not [line for line in order.lines if line.startswith(("db", "web"))]

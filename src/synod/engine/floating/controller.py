@@ -302,7 +302,7 @@ class FloatingUnits:
         is_alone = not any(offer.is_ready for offer in election.others.values())
         if not own.is_fit and not (view.is_agent_ending and is_alone and not view.is_shutting_down):
             return "this node cannot run it any more"
-        failing_back = [spec.stickiness for spec in group.specs.values() if spec.fails_back]
+        failing_back = [spec.staying_score for spec in group.specs.values() if spec.fails_back]
         if election.holders:
             survivor = election.surviving_holder(fails_back=bool(failing_back))
             return "" if survivor == view.me else f"it also runs on {survivor}"

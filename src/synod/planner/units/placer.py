@@ -21,7 +21,7 @@ from synod.model.state import ClusterState
 from synod.planner.core.capacity import rule_out_small, take_room
 from synod.planner.core.colocation import add_dependent_scores, colocate
 from synod.planner.core.facts import Cluster, Resource, Strategy, Tunables
-from synod.planner.core.primitive import Primitive
+from synod.planner.core.primitive import Primitive, best
 from synod.planner.core.search import Search
 from synod.planner.core.tables import Table as Numbers
 from synod.planner.core.working_set import Colocation, Draft
@@ -98,14 +98,15 @@ class Placer:
 
     def replace(self, row: Row, home: NodeName) -> NodeName | None:
         """Return the node that the instance on ``home`` would get if it were placed now; do not move it."""
-        self._remove(row, home)
+        self.remove(row, home)
         node = self.place(row)
         if node is not None:
-            self._remove(row, node)
+            self.remove(row, node)
         self.put(row, home)
         return node
 
-    def _remove(self, row: Row, node: NodeName) -> None:
+    def remove(self, row: Row, node: NodeName) -> None:
+        """Undo put()."""
         self.move(row.unit, node, None)
         self._claim(row, node, -1)
 
@@ -125,6 +126,12 @@ class Placer:
     def choose(self, numbers: Numbers) -> NodeName | None:
         """Choose by score, then the fewest instances, then the first name."""
         return NodeName(Primitive(self._draft, Resource(id="", table=numbers), None).choose("")) or None
+
+    def is_emptier(self, node: NodeName, other: NodeName) -> bool:
+        """Whether Strategy= prefers one node to another at equal scores, for more than its name."""
+        draft = self._draft
+        is_packing = draft.cluster.tunables.strategy is Strategy.MINIMAL
+        return not is_packing and best(draft, [node, other], other) == node
 
     def find_to_clear(self, row: Row) -> tuple[NodeName | None, tuple[Reason, ...]]:
         """Find the node from which the fewest units of lower priority have to move for this unit.
@@ -241,7 +248,7 @@ class Placer:
         more = shortages(self._state, self._draft, row, node, self.sized, self.placed)
         return Score((*found.reasons, *more))
 
-    def _numbers(self, row: Row, placed: Placed, along: tuple[UnitName, ...] = ()) -> Numbers:
+    def numbers(self, row: Row, placed: Placed, along: tuple[UnitName, ...] = ()) -> Numbers:
         """Return a unit's score for each node, with -INFINITY for the nodes that lack capacity."""
         found = self._score_tables.ask(row, placed, along)
         if row.spec is None or not row.spec.needs_room:
@@ -257,7 +264,7 @@ class Placer:
 
     def _candidate(self, row: Row, placed: Placed) -> Primitive:
         """Return the core's item for another instance, with its followers if several nodes are eligible."""
-        item = self._item(row, self._numbers(row, placed))
+        item = self._item(row, self.numbers(row, placed))
         if self._draft.has_choice(item.table) and not self._draft.tables.has_one(item.table):
             self._add_followers(item, row, placed)
         return item
@@ -274,7 +281,7 @@ class Placer:
                     continue
                 others = (name for name in follower.spec.colocate_with if name != leader)
                 along = (leader, *(name for name in others if self._goes_along(name, leader, placed)))
-                one = self._item(follower, self._numbers(follower, placed, along))
+                one = self._item(follower, self.numbers(follower, placed, along))
                 one.is_assigned = bool(placed.get(follower.unit))
                 colocation = Colocation(dependent=one, primary=heads[leader], score=INFINITY)
                 colocate(colocation)

@@ -9,7 +9,7 @@ A running unit stays on its node, even if another node has a better score. The p
 - for ColocateWith=. A follower leaves a node with the unit that it names, even if it has no other node. The
   named unit moves if it would keep a follower on a node where it may not run or has failed too often, or
   apart from another unit that the follower names (see groups.py);
-- with Failback=yes, to a node with a higher Prefer= score, once after a node has returned, unless a unit
+- with Failback=yes, to a node where its group scores higher, once after a node has returned, unless a unit
   would stay down as a result (see move_check.py).
 
 With Manage=no, only a move revokes a grant, be it of the unit or of a unit that it follows. The same holds
@@ -39,7 +39,9 @@ from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
 from synod.model.transaction import PROVIDERS_LEVEL, Transaction
+from synod.model.unit_recovery import FAILBACK_LEVEL
 from synod.model.unit_state import UP_STATES
+from synod.planner.units import failback
 from synod.planner.units.capacity import sized, waiting
 from synod.planner.units.constraints import (
     Placed,
@@ -51,7 +53,6 @@ from synod.planner.units.constraints import (
     preference_score,
 )
 from synod.planner.units.groups import all_followers, cannot_follow, common_node, members
-from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer, importance, in_turn
 from synod.planner.units.roles import awaited_standby
 from synod.planner.units.score import Table
@@ -280,29 +281,53 @@ class _Draft:
         return f"moved to {row.pin}" if row.is_due and row.pin not in (None, grant.node) else ""
 
     def _fail_back(self, row: Row, spec: UnitSpec) -> None:
-        """Move an instance to a node with a higher Prefer= score, if it would be placed there now."""
+        """Move an instance and its group to a node where their score is higher."""
         if not row.may_fail_back or not row.is_due or len(row.grants) != (spec.instances or 0):
             return  # several instances fail back one at a time
         for grant in row.grants.values():
-            node = self._placer.replace(row, grant.node)
-            preferences = [
-                preference_score(spec, self._state.nodes[name]) for name in (node or grant.node, grant.node)
-            ]
-            if preferences[0] > preferences[1] and stranded(self._state, row.unit) is None:
-                self._send_away(row, grant, f"Failback=yes, and its preferred node {node} is back")
-                return
+            group = failback.movable_group(self._state, row, grant.node)
+            node = self._better_node(group, spec, grant.node) if group else None
+            if node is None:
+                continue
+            reason = f"Failback=yes, and the score is higher on {node}"
+            for head in failback.heads(group):
+                if (held := head.grant_on(grant.node)) is not None:
+                    self._send_away(head, held, reason, node if len(head.grants) == 1 else None)
+            return
 
-    def _send_away(self, row: Row, grant: Grant, reason: str) -> None:
+    def _better_node(self, group: list[Row], spec: UnitSpec, home: NodeName) -> NodeName | None:
+        """Return the node to which a group fails back, or None. ``spec`` is that of its first unit."""
+        state, placer = self._state, self._placer
+        scores = {node: gain for node, gain in failback.gains(placer, group, home).items() if gain > 0}
+        if state.level < FAILBACK_LEVEL:  # an upgrade must move no unit that the old leader left in place
+            own = preference_score(spec, state.nodes[home]) + spec.stickiness
+            scores = {node: 0 for node in scores if preference_score(spec, state.nodes[node]) > own}
+        if not scores or self._is_unsettled(group):
+            return None
+        if spec.instances != 1:  # a revocation names a node for all instances, so the next plan chooses
+            chosen = placer.replace(group[0], home)
+            scores = {node: gain for node, gain in scores.items() if node == chosen}
+        return failback.best_of(state, placer, group, scores)
+
+    def _is_unsettled(self, group: list[Row]) -> bool:
+        """Whether the group or a competitor is moving. The scores do not show the outcome yet."""
+        state, rows = self._state, group
+        if any(failback.has_competitors(state, row) for row in group):
+            rows = [*group, *(row for row in state.rows.values() if failback.has_competitors(state, row))]
+        decided = {one.unit for one in self.decisions if isinstance(one, Withdrawal) or one.node is not None}
+        return any(row.unit in decided or failback.is_moving(row) for row in rows)
+
+    def _send_away(self, row: Row, grant: Grant, reason: str, to: NodeName | None = None) -> None:
         """Move an instance off its node; with MoveMode=start-first, place its replacement first."""
         spec, is_up = row.spec, row.observed.get(grant.node) in UP_STATES
         is_lasting = not grant.is_revoked and grant.relieves is None and row.is_due
         if spec is None or not spec.starts_first or not is_lasting or not is_up or self._stays(row, grant):
-            self._take_back(row, grant, reason)
+            self._take_back(row, grant, reason, to)
             return
         placed = [one for one in self.decisions if isinstance(one, Placement) and one.unit == row.unit]
         taken = {*row.grants, *(one.instance for one in placed)}
         table = self._placer.weigh(row) if self._in_words else {}
-        node = self._placer.place(row)
+        node = self._placer.place(replace(row, pin=to or row.pin))
         if node is None:
             return  # the instance stays until another node is eligible
         number = next(number for number in count(spec.instances or 0) if number not in taken)
@@ -329,9 +354,9 @@ class _Draft:
         found = [row for row in rows if row.spec is not None and makes_room(self._state, spec, row.spec)]
         return [row.unit for row in sorted(found, key=importance)]
 
-    def _take_back(self, row: Row, grant: Grant, reason: str) -> None:
+    def _take_back(self, row: Row, grant: Grant, reason: str, to: NodeName | None = None) -> None:
         if not self._stays(row, grant):
-            self._revoke(row, grant, reason)
+            self._revoke(row, grant, reason, to)
 
     def _revoke(self, row: Row, grant: Grant, reason: str, to: NodeName | None = None) -> None:
         """Revoke a grant, and the grants of the unit's followers on that node."""
