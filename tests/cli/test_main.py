@@ -41,6 +41,7 @@ CHANGES = {
     ("stop", "--wait", "db"): ("stop", {"unit": "db.service", "wait": True}),
     ("restart", "db"): ("restart", {"unit": "db.service"}),
     ("restart", "db", "--wait"): ("restart", {"unit": "db.service"}),
+    ("restart", "db", "--rolling"): ("restart", {"unit": "db.service", "rolling": True}),
     ("move", "db", "node2"): ("move", {"unit": "db.service", "node": "node2", "wait": False}),
     ("move", "db", "--wait"): ("move", {"unit": "db.service", "node": None, "wait": True}),
     ("adopt", "db", "--from", "node2"): ("adopt", {"unit": "db.service", "node": "node2"}),

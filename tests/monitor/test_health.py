@@ -17,7 +17,9 @@ from tests.paths import ROOT
 pytestmark = pytest.mark.slow
 
 STUB = ROOT / "libexec/synod-stub"
-METHODS = {one.name: one for one in (methods.HEALTH_CHECK, methods.HEALTH_CHECK_FAILED)}
+METHODS = {
+    one.name: one for one in (methods.HEALTH_CHECK, methods.HEALTH_CHECK_FAILED, methods.HEALTH_CHECK_PASSED)
+}
 
 
 class Checks(socketserver.ThreadingUnixStreamServer):
@@ -28,12 +30,15 @@ class Checks(socketserver.ThreadingUnixStreamServer):
         super().__init__(str(root / "run/synod/agent.sock"), socketserver.BaseRequestHandler)
         self.root, self.monitor = root, MonitorProcess(root)
         self.settings, self.stubs, self.reasons, self.errors = {}, {}, {}, {}
+        self.passed = []
 
     def finish_request(self, request, _):
         with request.makefile("rb") as lines:
             name, params = wire.parse_request(wire.decode(lines.readline()))
         unit = METHODS[name].validate(params)["unit"]
-        if "reason" in params:
+        if name == methods.HEALTH_CHECK_PASSED.name:
+            self.passed.append((unit, self.runs("runs")))
+        elif "reason" in params:
             self.reasons[unit].append(params["reason"])
         else:
             self.errors[unit] = params.get("error", "")
@@ -92,6 +97,12 @@ def test_the_end_of_a_command(checks, script, reason, output):
     wait(lambda: len(checks.reasons[unit]) > 2)
     assert set(checks.reasons[unit]) == {reason}
     assert checks.journal(unit) == f"{output}<4>The health check of {unit} failed (1 of 1): {reason}\n"
+
+
+def test_only_the_first_success_is_reported(checks):
+    unit = checks.start("web", "echo >>runs; test $(wc -l <runs) -gt 2", threshold=9)
+    wait(lambda: checks.runs("runs") > 5)
+    assert checks.passed == [(unit, 3)]
 
 
 def test_only_consecutive_failures_count(checks):

@@ -256,7 +256,9 @@ def _stop_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> Non
 
 
 def _restart_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
-    world.synodctl(machine.name, RestartUnits(unit=fault.unit))
+    spec = machine.specs.get(fault.unit)
+    is_rolling = spec is not None and spec.instances != 1 and not spec.health_check and fault.amount % 2 == 0
+    world.synodctl(machine.name, RestartUnits(unit=fault.unit, is_rolling=is_rolling))
 
 
 def _reload_unit(world: CheckedWorld, machine: Machine, fault: Fault) -> None:

@@ -96,7 +96,7 @@ START: Final = Method("start", parameters.JobParams, None, Access.POLKIT, manage
 STOP: Final = Method("stop", parameters.JobParams, None, Access.POLKIT, manage_units)
 """A start or a stop needs no record, because SetDesired has the user."""
 RESTART: Final = Method(
-    "restart", parameters.JobParams, None, Access.POLKIT, manage_units, record="restart {unit}"
+    "restart", parameters.RestartParams, None, Access.POLKIT, manage_units, record="restart {unit}"
 )
 """It always waits."""
 MOVE: Final = Method(
@@ -109,6 +109,7 @@ RESET_FAILED: Final = Method(
 ADOPT: Final = Method("adopt", parameters.AdoptParams, None, record="adopt {unit} {node}")
 HEALTH_CHECK: Final = Method("health-check", parameters.CheckParams, replies.HealthCheck | None)
 HEALTH_CHECK_FAILED: Final = Method("health-check-failed", parameters.FailedCheckParams, None)
+HEALTH_CHECK_PASSED: Final = Method("health-check-passed", parameters.UnitParams, None)
 REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, list[replies.WatchedMount])
 MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None)
 """Its success permits the caller to end the processes."""

@@ -73,6 +73,12 @@ class JobParams(UnitParams):
     wait: NotRequired[Flag]
 
 
+class RestartParams(JobParams):
+    """With ``rolling``, each instance has to be healthy again before the next one is restarted."""
+
+    rolling: NotRequired[Flag]
+
+
 class MoveParams(JobParams):
     """Without ``node``, the planner chooses the target."""
 

@@ -55,6 +55,7 @@ from synod.engine.floating.members import Members
 from synod.engine.inhibitors import DelayExpiry
 from synod.engine.jobs.move import MoveReplies
 from synod.engine.jobs.prefetch import Prefetch
+from synod.engine.jobs.rolling import RollingRestarts
 from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
@@ -201,6 +202,9 @@ class Components:
         )
         self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
+        self.rolling: Final = RollingRestarts(
+            view, self.readiness, self.remote_jobs, lambda: log_core.quorate
+        )
 
         # Floating units
         members = Members(
@@ -328,6 +332,7 @@ class Components:
             (self.moves, self.moves.tick),
             (self.stop_requests, self.stop_requests.tick),
             (self.remote_jobs, self.remote_jobs.tick),
+            (self.remote_jobs.health_waits, self.remote_jobs.health_waits.reconcile),
             (self.departure, self.departure.tick),
             (self.unresponsive, self.unresponsive.tick),
             (self.reporter, self.reporter.tick),

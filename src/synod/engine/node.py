@@ -398,6 +398,7 @@ class Node:
                 route_request(self.view, components, client, request, quorum_problem=self.quorum_problem)
             case events.ClientGone(client=client):
                 components.moves.gone(client)
+                components.rolling.gone(client)
                 if not components.start_requests.gone(client):
                     components.stop_requests.gone(client)
             case _:

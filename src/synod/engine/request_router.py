@@ -23,6 +23,7 @@ from synod.engine.protocol.requests import (
     FenceNode,
     GateRequest,
     HealthCheckFailed,
+    HealthCheckPassed,
     HoldRequest,
     InitRequest,
     KeepToken,
@@ -71,7 +72,11 @@ def route_request(  # noqa: C901 (a table, one case per kind)
         case PassReload():
             components.remote_jobs.pass_reload(client, request.unit)
         case HealthCheckFailed():
+            components.remote_jobs.health_waits.checked(request.unit, request.reason)
             components.health.handle(client, request, is_quorate=is_quorate)
+        case HealthCheckPassed():
+            components.remote_jobs.health_waits.checked(request.unit, None)
+            view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case NoteCheckError():
             components.job_notes.note_check_error(request.unit, request.error)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
@@ -102,6 +107,8 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             view.outbox.put(Reply(client=client, status=ExitStatus.NO_SUCH_UNIT, text=text))
         case StartUnits() | StopUnits():
             components.start_requests.handle(client, request)
+        case RestartUnits(is_rolling=True):
+            components.rolling.handle(client, request.unit)
         case RestartUnits():
             if not components.remote_jobs.submit(client, request.unit, "restart"):
                 # As with systemctl, restarting a unit that is not running starts it.

@@ -3,6 +3,7 @@
 
 The monitor counts consecutive failures, and the agent decides how to react. Once the threshold is reached,
 every failure is reported. So a lost or ignored report does no harm, and the agent need not keep results.
+The first success is reported too, because a rolling restart waits for it.
 
 The monitor asks the agent for the settings before each check, so that a daemon-reload takes effect without a
 restart. It runs no check while the agent does not reply. The same request says why the command cannot be
@@ -36,7 +37,7 @@ def fetch_settings(unit: str, error: str = "") -> "HealthCheck | None":
 def serve(stub: Stub, unit: str) -> NoReturn:
     """Check a unit until GoneError is raised."""
     failures, logged = 0, ""
-    settings = fetch_settings(unit)
+    settings, has_passed = fetch_settings(unit), False
     error = absence(settings["argv"][0]) if settings else ""  # the first check may be minutes away
     while True:
         if error != logged:
@@ -53,6 +54,9 @@ def serve(stub: Stub, unit: str) -> NoReturn:
             failures, error = 0, absence(program) or f"cannot execute {program}: {ended.error}"
         else:
             failures, error = _count(stub, unit, settings, ended, failures), ""
+            if not (failures or has_passed):
+                has_passed = True
+                call("health-check-passed", {"unit": unit}, AGENT_SEC)
 
 
 def _run(stub: Stub, settings: "HealthCheck") -> Ended:

@@ -15,6 +15,7 @@ from synod.api.parameters import (
     JobParams,
     MoveParams,
     NoParams,
+    RestartParams,
     UnitParams,
     UnitsParams,
 )
@@ -105,9 +106,10 @@ async def stop(call: Call, params: JobParams) -> Pending[None]:
 
 
 @serves(methods.RESTART)
-async def restart(call: Call, params: JobParams) -> Pending[None]:
+async def restart(call: Call, params: RestartParams) -> Pending[None]:
     """Restart every instance of a unit."""
-    return call.submit(requests.RestartUnits(unit=await _introduced(call, params), user=call.user))
+    unit, is_rolling = await _introduced(call, params), params.get("rolling", False)
+    return call.submit(requests.RestartUnits(unit=unit, user=call.user, is_rolling=is_rolling))
 
 
 @serves(methods.MOVE)
@@ -150,6 +152,12 @@ async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[
     """Have the engine recover a unit."""
     unit = await _introduced(call, params)
     return call.submit(requests.HealthCheckFailed(unit=unit, reason=params["reason"][:80]))
+
+
+@serves(methods.HEALTH_CHECK_PASSED)
+async def health_check_passed(call: Call, params: UnitParams) -> Pending[None]:
+    """Let a rolling restart go on."""
+    return call.submit(requests.HealthCheckPassed(unit=await _introduced(call, params)))
 
 
 @serves(methods.REPORT_DISKS)

@@ -16,6 +16,7 @@ from synod.api.parameters import (
     MoveParams,
     NodeParams,
     NoParams,
+    RestartParams,
     TicketParams,
     UnitsParams,
 )
@@ -191,7 +192,7 @@ class Manager(Interface):
     @method("s name", "o job")
     async def restart_unit(self, call: Call, name: str) -> str:
         """See ``synodctl restart --wait``."""
-        return await self._jobs.enqueue(call, methods.RESTART, JobParams(unit=name, wait=True))
+        return await self._jobs.enqueue(call, methods.RESTART, RestartParams(unit=name, wait=True))
 
     @method("s name, s node", "o job")
     async def move_unit(self, call: Call, name: str, node: str) -> str:

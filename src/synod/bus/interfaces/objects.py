@@ -14,6 +14,7 @@ from synod.api.parameters import (
     JobParams,
     MoveParams,
     NodeParams,
+    RestartParams,
     TicketParams,
     UnitsParams,
 )
@@ -131,7 +132,9 @@ class Unit(Listed[UnitInfo]):
     @method("", "o job")
     async def restart(self, call: Call) -> str:
         """See ``synodctl restart --wait``."""
-        return await self._jobs.enqueue(call, methods.RESTART, JobParams(unit=self._name(call), wait=True))
+        return await self._jobs.enqueue(
+            call, methods.RESTART, RestartParams(unit=self._name(call), wait=True)
+        )
 
     @method("s node", "o job")
     async def move(self, call: Call, node: str) -> str:

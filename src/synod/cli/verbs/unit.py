@@ -5,14 +5,14 @@ import contextlib
 import os
 from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, TypeVar
 
 import click
 
 from synod.api import methods
 from synod.api.client import AgentError
 from synod.api.methods import Method
-from synod.api.parameters import AdoptParams, JobParams, MoveParams, UnitParams
+from synod.api.parameters import AdoptParams, JobParams, MoveParams, RestartParams, UnitParams
 from synod.api.reasons import NAMES_MAX, first_names, without_subject
 from synod.api.replies import UnitBounds, UnitInfo, is_shared
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
@@ -33,6 +33,7 @@ LOCAL_ONLY = "state on this node only; the cluster's state is unknown"
 _LOCAL_PROPERTIES: Final = ("unit", "desired", "instances", "placed_on", "reason", "failed")
 
 Rows = list[UnitInfo]
+_JobT = TypeVar("_JobT", bound=JobParams)
 
 
 @click.command("list-units")
@@ -102,17 +103,24 @@ def stop(session: Session, units: tuple[str, ...], wait: bool) -> int:
 @click.command()
 @units_argument
 @click.option("--wait", is_flag=True, help="Has no effect: restart always waits for the units.")
+@click.option(
+    "--rolling", is_flag=True, help="Restart one instance at a time, and stop at the first failure."
+)
 @request_options
 @pass_session
-def restart(session: Session, units: tuple[str, ...], wait: bool) -> int:
+def restart(session: Session, units: tuple[str, ...], wait: bool, rolling: bool) -> int:
     """Restart units on every node that runs them, or start them if they are not running."""
     del wait
-    return _change_each(session, methods.RESTART, [JobParams(unit=unit) for unit in units], waits=True)
+    if not rolling:
+        return _change_each(
+            session, methods.RESTART, [RestartParams(unit=unit) for unit in units], waits=True
+        )
+    for unit in dict.fromkeys(units):
+        session.change(methods.RESTART, RestartParams(unit=unit, rolling=True), waits_for_units=True)
+    return 0
 
 
-def _change_each(
-    session: Session, method: Method[JobParams, None], jobs: list[JobParams], *, waits: bool
-) -> int:
+def _change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT], *, waits: bool) -> int:
     """Send a request for each unit in turn, also after a failure; return the status of the first failure."""
     status = 0
     for unit, params in {job["unit"]: job for job in jobs}.items():

@@ -10,7 +10,7 @@ node, so this package orders starts and stops across nodes. Start reading at rea
 - stop_barrier, graph: delays a provider's stop until its dependents are down; finds those dependents.
 - stop_cause: whether a user, the cluster or a provider has stopped a unit.
 - mirrors, mirror_stops: the local targets that represent providers; the record of their stops.
-- remote_jobs: restarts and reloads units on other nodes.
+- remote_jobs, health_waits: restarts and reloads units on other nodes; judges the health after a restart.
 - provider_starts: has the providers started for which a unit waits in vain.
 - restart_deps: starts the providers that the dependents of a restarted unit need.
 

@@ -10,6 +10,7 @@ unit, including those that are affected indirectly. The receivers do not propaga
 cycles in the annotations are harmless.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
@@ -18,9 +19,9 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
+from synod.engine.dependencies.health_waits import HealthWaits, health_usec
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import Reply
-from synod.engine.protocol.events import JobDone
 from synod.engine.protocol.messages import RemoteJob, RemoteJobDone
 from synod.model.commands import Desired, NodeState
 
@@ -28,10 +29,16 @@ TIMEOUT_USEC: Final = Usec(120 * USEC_PER_SEC)
 """How long to wait for a reply. Longer than PID 1's default start and stop timeout of 90 s."""
 RELOAD_WITH: Final = "reload-with"
 """The verb of a propagated reload. Its failure does not fail the original reload."""
-VERBS: Final = ("restart", "reload", RELOAD_WITH)
+RESTART_CHECKED: Final = "restart-checked"
+"""The verb of a restart whose result includes the health of the instance (health_waits.py)."""
+VERBS: Final = ("restart", "reload", RELOAD_WITH, RESTART_CHECKED)
 RESULTS_MAX: Final = 256
 """The number of finished jobs whose results are kept for a repeated request."""
 _GONE: Final = (NodeState.LOST, NodeState.FENCED, NodeState.LEFT)
+
+
+OnEnd = Callable[[ExitStatus, str], None]
+"""Gets the outcome of a job on all its nodes, and a line about it unless it has succeeded."""
 
 
 @dataclass(slots=True)
@@ -44,13 +51,12 @@ class _ReloadBatch:
 
 @dataclass(slots=True)
 class _PendingJob:
-    client: int
+    on_end: OnEnd
     unit: UnitName
     verb: str
     deadline: Usec
     missing: dict[NodeName, None] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
-    batch: _ReloadBatch | None = None
     cut_off: dict[NodeName, tuple[str, int]] = field(default_factory=dict)
     """Nodes that were disconnected after the job was sent, each with its incarnation and agent number.
 
@@ -67,6 +73,7 @@ class RemoteJobs:
     def __init__(self, view: NodeView, readiness: Readiness) -> None:
         self._view = view
         self._readiness = readiness
+        self.health_waits: Final = HealthWaits(view, readiness)
         self._count = 0
         self._pending: dict[int, _PendingJob] = {}
         self._running: set[tuple[NodeName, RemoteJob]] = set()
@@ -85,14 +92,28 @@ class RemoteJobs:
         holders = sorted({*self._readiness.job_targets(unit), *self._starting_on(unit)})
         if not holders:
             return False
-        self._count += 1
-        pending = _PendingJob(
-            client, unit, verb, Usec(self._view.now + TIMEOUT_USEC), dict.fromkeys(holders)
+        deadline = Usec(self._view.now + TIMEOUT_USEC)
+        self._begin(
+            _PendingJob(partial(self._reply, client), unit, verb, deadline, dict.fromkeys(holders)), verb
         )
-        self._pending[self._count] = pending
-        for node in holders:
-            self._send(node, RemoteJob(order=self._count, unit=unit, verb=verb))
         return True
+
+    def restart_checked(self, unit: UnitName, node: NodeName, on_end: OnEnd) -> None:
+        """Restart the instance on one node. The job succeeds when the instance is healthy."""
+        deadline = Usec(self._view.now + TIMEOUT_USEC + health_usec(self._view.spec(unit)))
+        self._begin(_PendingJob(on_end, unit, "restart", deadline, {node: None}), RESTART_CHECKED)
+
+    def _begin(self, pending: _PendingJob, verb: str) -> None:
+        self._count += 1
+        order, self._pending[self._count] = (
+            RemoteJob(order=self._count, unit=pending.unit, verb=verb),
+            pending,
+        )
+        for node in list(pending.missing):
+            self._send(node, order)
+
+    def _reply(self, client: int, status: ExitStatus, text: str) -> None:
+        self._view.outbox.put(Reply(client=client, status=status, text=text))
 
     def _starting_on(self, unit: UnitName) -> list[NodeName]:
         """List the nodes with a start that is meant to go on. A start request would only join it."""
@@ -121,11 +142,14 @@ class RemoteJobs:
             return
         deadline, batch = Usec(self._view.now + TIMEOUT_USEC), _ReloadBatch(len(remote_jobs))
         for node, name in remote_jobs:
-            self._count += 1
-            self._pending[self._count] = _PendingJob(
-                client, name, "reload", deadline, {node: None}, batch=batch
-            )
-            self._send(node, RemoteJob(order=self._count, unit=name, verb=RELOAD_WITH))
+            on_end = partial(self._reload_ended, client, batch)
+            self._begin(_PendingJob(on_end, name, "reload", deadline, {node: None}), RELOAD_WITH)
+
+    def _reload_ended(self, client: int, batch: _ReloadBatch, _: ExitStatus, text: str) -> None:
+        batch.remaining -= 1
+        batch.messages += [text] if text else []
+        if not batch.remaining:
+            self._reply(client, ExitStatus.SUCCESS, "; ".join(batch.messages))
 
     def _send(self, node: NodeName, order: RemoteJob) -> None:
         order = replace(order, agent=f"{self._view.boot}/{self._view.agent}")
@@ -155,17 +179,24 @@ class RemoteJobs:
         else:
             if order.verb == RELOAD_WITH:
                 self._propagated[order.unit] = None
-            verb = "reload" if order.verb == RELOAD_WITH else order.verb
-            on_done = partial(self._job_done, peer, order)
-            self._view.jobs.run(verb, order.unit, on_done, is_user_requested=verb == "restart")
+            verb = "reload" if order.verb in ("reload", RELOAD_WITH) else "restart"
+            finish: Callable[[str], None] = partial(self._finish, peer, order)
+            if order.verb == RESTART_CHECKED:
+                finish = partial(self.health_waits.job_done, self.health_waits.begin(order.unit, finish))
+            self._view.jobs.run(
+                verb,
+                order.unit,
+                lambda done: finish(done.text or done.result),
+                is_user_requested=verb == "restart",
+            )
             self._running.add((peer, order))
 
-    def _job_done(self, peer: NodeName, order: RemoteJob, done: JobDone) -> None:
+    def _finish(self, peer: NodeName, order: RemoteJob, result: str) -> None:
         self._running.remove((peer, order))
-        self._results[peer, order] = done.text or done.result
+        self._results[peer, order] = result
         if len(self._results) > RESULTS_MAX:
             del self._results[next(iter(self._results))]
-        self._answer(peer, order.order, done.text or done.result)
+        self._answer(peer, order.order, result)
 
     def _answer(self, peer: NodeName, order: int, result: str) -> None:
         if peer == self._view.me:
@@ -186,6 +217,7 @@ class RemoteJobs:
     def reconcile(self) -> None:
         """Stop waiting for a node that is lost, or whose agent was replaced after the job was sent."""
         view = self._view
+        self.health_waits.reconcile()
         for number, pending in list(self._pending.items()):
             for node in [node for node in pending.missing if node != view.me]:
                 agent, row = self._readiness.agent_of(node), view.state.nodes.get(node)
@@ -212,17 +244,7 @@ class RemoteJobs:
         if nodes:
             texts.append(f"no reply from {nodes}; it is unknown whether {unit} was {verb}ed there")
         known = ExitStatus.FAILURE if failures else ExitStatus.SUCCESS
-        self._end(pending, ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
-
-    def _end(self, pending: _PendingJob, status: ExitStatus, text: str) -> None:
-        if pending.batch is None:
-            self._view.outbox.put(Reply(client=pending.client, status=status, text=text))
-            return
-        pending.batch.remaining -= 1
-        pending.batch.messages += [text] if text else []
-        if not pending.batch.remaining:
-            text = "; ".join(pending.batch.messages)
-            self._view.outbox.put(Reply(client=pending.client, status=ExitStatus.SUCCESS, text=text))
+        pending.on_end(ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
 
     def tick(self) -> None:
         """Report an unknown outcome for the jobs that have timed out."""

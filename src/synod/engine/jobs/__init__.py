@@ -14,6 +14,7 @@ reading at start.py, then stop.py.
 - cancel, restart: jobs that are canceled or replaced.
 - wait: ``--wait`` of starts and stops.
 - move: the replies to ``synodctl move`` and ``drain``.
+- rolling: ``synodctl restart --rolling``.
 - resume, stale_awaits: requests that are repeated to a new agent; awaits whose start has ended.
 - prefetch: plans a start and loads its providers while PID 1 spawns the gate.
 

@@ -64,6 +64,13 @@ class HealthCheckFailed:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class HealthCheckPassed:
+    """From synod-health@: the unit's check has succeeded for the first time since the unit's start."""
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NoteCheckError:
     """From synod-health@: why the unit's check cannot be executed. ``error`` is empty if it can."""
 
@@ -171,10 +178,11 @@ class StopUnits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestartUnits:
-    """``synodctl restart UNIT``, on every node that runs it."""
+    """``synodctl restart UNIT``, on every node that runs it; with ``is_rolling`` on one at a time."""
 
     unit: UnitName
     user: str = ""
+    is_rolling: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -394,4 +402,5 @@ Request = (
     | MoveLog
     | SiteRequest
     | NoteCheckError
+    | HealthCheckPassed
 )
