@@ -174,13 +174,13 @@ def test_neighbours_are_told_and_learn_it(cable, instance, expected):
 
 
 @contextlib.contextmanager
-def watching(cable, tmp_path, instance, timeout="infinity", monitor_side="left"):
+def watching(cable, tmp_path, instance, timeout="infinity", monitor_side="left", **variables):
     """Run the program as systemd does, beside a monitor.
 
     Yield the program, a function that waits for a status with some text, and the monitor.
     """
     argv = ("ip", "netns", "exec", cable.name("left"), cable.program, "start", instance)
-    environment = {"NOTIFY_SOCKET": str(tmp_path / "notify"), "SYNOD_LINK_TIMEOUT_SEC": timeout}
+    environment = {"NOTIFY_SOCKET": str(tmp_path / "notify"), "SYNOD_LINK_TIMEOUT_SEC": timeout, **variables}
     monitor = MonitorProcess(cable.roots / "left", ("ip", "netns", "exec", cable.name(monitor_side)))
     with monitor, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         (tmp_path / "notify").unlink(missing_ok=True)
@@ -472,3 +472,85 @@ def test_what_the_kernel_refuses_is_one_line(cable):
     )
     assert done.returncode == 4
     assert done.stderr == "cannot start 192.0.2.10-24: Operation not permitted; run it as root\n"
+
+
+def sources(cable):
+    """Return the source addresses for a neighbour and for a host behind a router."""
+    cable.ip("left", "route", "replace", "default", "via", "192.0.2.2")
+    routes = (cable.ip("left", "route", "get", host).split() for host in ("192.0.2.2", "203.0.113.1"))
+    return {words[words.index("src") + 1] for words in routes}
+
+
+@pytest.mark.parametrize("own", ["192.0.2.1/24", "192.0.2.1/16"])
+def test_an_own_address_that_comes_later_becomes_the_source(cable, tmp_path, own):
+    cable.ip("left", "-4", "addr", "flush", "dev", "eth0")
+    with watching(cable, tmp_path, V4, SYNOD_INTERFACE="eth0") as (process, _, _):
+        rests(process)
+        cable.ip("left", "addr", "add", own, "dev", "eth0")
+        wait(
+            lambda: (
+                cable.ip("left", "-4", "-br", "addr", "show", "eth0").split()[2:] == [own, "192.0.2.10/24"]
+            )
+        )
+        assert sources(cable) == {"192.0.2.1"}
+        rests(process)
+
+
+def test_an_address_with_a_longer_prefix_than_the_own_is_no_source(cable):
+    cable.ok("left", "start", "192.0.2.10-25")
+    assert sources(cable) == {"192.0.2.1"}
+
+
+@pytest.mark.parametrize("interface", ["", "eth0"])
+@pytest.mark.parametrize(("instance", "own"), [(V4, "192.0.2.1/24"), (V6, "2001:db8::1/64")])
+def test_it_leaves_an_interface_that_has_lost_its_configuration(cable, tmp_path, instance, own, interface):
+    """Another floating address is no configuration, even without its mark."""
+    shown, other = instance.replace("-", "/"), instance.replace("10-", "11-")
+    cable.ok("left", "start", V4.replace("10-", "12-"))
+    cable.ok("left", "stop", V4.replace("10-", "12-"))  # this turns promote_secondaries on
+    cable.ok("left", "start", other)
+    cable.ip("left", "addr", "replace", other.replace("-", "/"), "dev", "eth0")
+    with watching(cable, tmp_path, instance, SYNOD_INTERFACE=interface) as (process, says, _):
+        rests(process)
+        cable.ip("left", "addr", "del", own, "dev", "eth0")
+        says("eth0 no longer has an address")
+        assert shown not in cable.ip("left", "addr")
+        cable.ip("left", "addr", "add", own, "dev", "eth0")
+        says("is on eth0")
+        assert shown in cable.ip("left", "addr")
+
+
+def test_it_does_not_start_again_on_an_interface_that_has_lost_its_configuration(cable):
+    cable.ok("left", "start", V4, SYNOD_INTERFACE="eth0")
+    cable.ok("left", "stop", V4)
+    cable.ip("left", "-4", "addr", "flush", "dev", "eth0")
+    complaint = cable.refused("left", V4, SYNOD_INTERFACE="eth0")
+    assert "eth0 no longer has an address of its own" in complaint
+    assert "192.0.2.10" not in cable.ip("left", "addr")
+    Path(complaint.rpartition(" ")[2]).unlink()  # the advice for an interface that is meant to be bare
+    cable.ok("left", "start", V4, SYNOD_INTERFACE="eth0")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("instance", "interval", "side", "count"),
+    [(V4, "", "left", 1), (V6, "1", "left", 3), (V4, "1", "right", 6)],
+)
+def test_a_neighbour_that_has_missed_the_move_learns_of_it(cable, tmp_path, instance, interval, side, count):
+    host = instance.partition("-")[0]
+    with watching(cable, tmp_path, instance, monitor_side=side, SYNOD_ANNOUNCE_SEC=interval) as (
+        process,
+        *_,
+    ):
+        if side == "left":
+            rests(process)
+        for _ in range(count):
+            stale = ("lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "stale")
+            cable.ip("right", "neigh", "replace", host, *stale)
+            wait(lambda: MACS["left"] in cable.ip("right", "neigh", "show", host))
+
+
+def test_a_wrong_interval_fails_the_start(cable):
+    done = cable.run("left", "start", V4, SYNOD_ANNOUNCE_SEC="5s")
+    assert (done.returncode, done.stderr) == (2, "SYNOD_ANNOUNCE_SEC=5s is not a number from 0 to 86400\n")
+    assert "192.0.2.10" not in cable.ip("left", "addr")

@@ -14,8 +14,9 @@ agent makes its own check after a stop (presence.py).
 
 Under systemd, start repeats its announcement and then executes libexec/synod-stub, for which the monitor
 watches the address. After a change of the address or its link, the stub executes this program again. It then
-adds a lost address again. If the address or its link stays unusable, it reports a failed health check to the
-agent, or outside a cluster exits with 1.
+adds a lost address again, puts it behind the node's own address, or takes it off an interface that has lost
+its configuration. If the address or its link stays unusable, it reports a failed health check to the agent,
+or outside a cluster exits with 1.
 
 A start should take little longer than the probe, so only built-in modules are imported. The program builds
 the kernel's messages and the packets itself: rtnetlink(7), packet(7), ARP (RFC 826, RFC 5227) and neighbour
@@ -26,4 +27,5 @@ interface.
 
 SYNOD_INTERFACE names the interface. SYNOD_PROBE_MSEC is how long to wait for a reply from another host that
 has the address; 0 disables the probe. SYNOD_LINK_TIMEOUT_SEC is how long the address may be unusable.
+SYNOD_ANNOUNCE_SEC is the interval of further announcements.
 """

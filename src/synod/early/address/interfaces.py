@@ -6,7 +6,7 @@ from errno import EEXIST
 
 from synod.early.address.neighbours import Segment, show_mac
 from synod.early.address.netlink import IFF_LOOPBACK, IFF_LOWER_UP, IFF_UP, Holding, Kernel, Link
-from synod.early.address.records import ADOPTABLE, FOREIGN, OWNED
+from synod.early.address.records import ADOPTABLE, FOREIGN, OWNED, configured
 from synod.early.address.settings import Address, AddressError
 
 
@@ -20,6 +20,59 @@ def is_inside(address: Address, holding: Holding) -> bool:
 def has_network(address: Address, link: Link, holdings: list[Holding]) -> bool:
     """Return whether the interface already has an address in the network."""
     return any(each.index == link.index and is_inside(address, each) for each in holdings)
+
+
+def own_addresses(family: int, holdings: list[Holding]) -> list[Holding]:
+    """Return those of a family's addresses that belong to the node's configuration, and do not float."""
+
+    def floats(one: Holding) -> bool:
+        address = Address(family, one.packed, one.prefix)
+        return one.is_ours or OWNED.exists(address) or ADOPTABLE.exists(address)
+
+    return [one for one in holdings if one.is_global and not floats(one)]
+
+
+def has_lost_configuration(address: Address, link: Link, own: list[Holding]) -> bool:
+    """Return whether an interface has none of the own_addresses(), after this unit has seen one there.
+
+    An interface that has never had one is meant for floating addresses only.
+    """
+    record = configured(link.name)
+    if not any(one.index == link.index and one.packed != address.packed for one in own):
+        return record.exists(address)
+    try:
+        if not record.exists(address):
+            record.write(address)
+    except OSError:
+        pass  # an address that works must not fail for this
+    return False
+
+
+def require_configuration(address: Address, link: Link, own: list[Holding]) -> None:
+    """Raise AddressError if has_lost_configuration()."""
+    if has_lost_configuration(address, link, own):
+        raise AddressError(
+            f"{address}: {link.name} no longer has an address of its own;"
+            f" if that is intended, remove {configured(link.name).path(address)}"
+        )
+
+
+def is_source(address: Address, link: Link, holdings: list[Holding], own: list[Holding]) -> bool:
+    """Return whether an IPv4 address precedes all of the node's own in its network, and so is the source."""
+    if address.family != AF_INET or address.prefix == 32:  # no route leads through these
+        return False
+    peers = [one for one in own if one.index == link.index and is_inside(address, one)]
+    first = next((one for one in holdings if one.packed == address.packed or one in peers), None)
+    return first is not None and first.index == link.index and bool(peers) and first not in peers
+
+
+def withdraw(address: Address, link: Link, kernel: Kernel) -> None:
+    """Remove an address that remains its unit's, and no other address. Raises AddressError or OSError."""
+    if address.family == AF_INET and not kernel.promote_secondaries(link.index):
+        raise AddressError(f"{address} cannot be removed from {link.name} without its other addresses")
+    for holding in kernel.copies(address):
+        if holding.index == link.index:
+            kernel.delete(Address(address.family, address.packed, holding.prefix), link.index)
 
 
 def choose_link(address: Address, links: dict[int, Link], holdings: list[Holding], wanted: str) -> Link:
@@ -101,6 +154,8 @@ def take(
 ) -> None:
     """Probe for ``seconds``, then add the address. Raises AddressError or OSError."""
     require_carrier(address, link)
+    own = own_addresses(address.family, holdings)
+    require_configuration(address, link, own)
     if link.has_neighbours and seconds:
         mac = Segment(link, address, own_macs).probe(seconds)
         if mac is not None:
@@ -109,10 +164,11 @@ def take(
                 f"{address.host} is already in use on the network: {who} answers for it on {link.name};"
                 " remove the address from that host, then start this unit again"
             )
+    routed = holdings if address.family != AF_INET else [one for one in own if one.prefix < address.prefix]
     was_owned = OWNED.exists(address)
     OWNED.write(address)  # first, because this process may be killed at any time
     try:
-        kernel.add(address, link, has_network(address, link, holdings))
+        kernel.add(address, link, has_network(address, link, routed))
     except OSError as error:
         if error.errno == EEXIST and not was_owned:  # another program has added it during the probe
             OWNED.remove(address)

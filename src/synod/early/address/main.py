@@ -13,6 +13,7 @@ from synod.early.address.records import FOREIGN, OWNED
 from synod.early.address.settings import (
     Address,
     AddressError,
+    parse_announce_interval,
     parse_instance,
     parse_link_timeout,
     parse_probe,
@@ -68,6 +69,7 @@ def start(address: Address, kernel: Kernel) -> int:
         raise
     seconds = parse_probe(setting("SYNOD_PROBE_MSEC"))
     parse_link_timeout(setting("SYNOD_LINK_TIMEOUT_SEC"))  # a wrong value must fail the start
+    parse_announce_interval(setting("SYNOD_ANNOUNCE_SEC"))
     wanted = setting("SYNOD_INTERFACE")
     if link is None:
         link = choose_link(address, links, holdings, wanted)
@@ -106,6 +108,7 @@ def become_stub(address: Address, link: Link) -> None:
         OWNED.identity(address),
         setting("INVOCATION_ID"),
         network_namespace(),
+        *filter(None, [setting("SYNOD_ANNOUNCE_SEC")]),  # a monitor from before an upgrade takes no more
     )
     kept = (b"SYNOD_", b"NOTIFY_SOCKET", b"INVOCATION_ID")
     environment = {name: value for name, value in posix.environ.items() if name.startswith(kept)}

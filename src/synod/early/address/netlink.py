@@ -52,8 +52,11 @@ class Link:
 class Holding:
     """An address that an interface of this node has."""
 
-    def __init__(self, index: int, packed: bytes, prefix: int, is_ours: bool) -> None:
+    def __init__(
+        self, index: int, packed: bytes, prefix: int, is_ours: bool, is_global: bool = True
+    ) -> None:
         self.index, self.packed, self.prefix, self.is_ours = index, packed, prefix, is_ours
+        self.is_global = is_global  # its scope is neither the link nor the host
 
 
 class Kernel:
@@ -107,7 +110,7 @@ class Kernel:
         return found
 
     def holdings(self, family: int) -> list[Holding]:
-        """List this node's addresses of a family."""
+        """List this node's addresses of a family, in the order in which the kernel tries IPv4 sources."""
         return self._holdings(family, b"")
 
     def copies(self, address: Address) -> list[Holding]:
@@ -121,12 +124,12 @@ class Kernel:
         for body in self.ask(RTM_GETADDR, NLM_DUMP, pack("=BBBBI", family, 0, 0, 0, 0)):
             if part not in body:  # each of hundreds of units would parse the addresses of all others
                 continue
-            kind, prefix, _, _, index = unpack_from("=BBBBI", body)
+            kind, prefix, _, scope, index = unpack_from("=BBBBI", body)
             values = attributes(body, 8)
             # On a point-to-point link, IFA_ADDRESS is the peer's address.
             packed = values.get(IFA_LOCAL) or values.get(IFA_ADDRESS, b"")
             if kind == family:
-                found.append(Holding(index, packed, prefix, values.get(IFA_PROTO) == MARK))
+                found.append(Holding(index, packed, prefix, values.get(IFA_PROTO) == MARK, not scope))
         return found
 
     def interfaces_with(self, address: Address) -> list[str]:
@@ -144,6 +147,9 @@ class Kernel:
             flags = IFA_F_NODAD | (IFA_F_NOPREFIXROUTE if is_network_there else 0)
             # Valid forever but never preferred, so that outgoing connections use the node's own address.
             values += [(IFA_FLAGS, pack("=I", flags)), (IFA_CACHEINFO, pack("=IIII", 0, 0xFFFFFFFF, 0, 0))]
+        elif is_network_there:
+            # A route for a longer prefix would be preferred, and have this address as its source.
+            values.append((IFA_FLAGS, pack("=I", IFA_F_NOPREFIXROUTE)))
         body = self.address_body(address, link.index, values)
         self.ask(RTM_NEWADDR, NLM_ACK | NLM_CREATE | NLM_EXCL, body)
 
@@ -156,8 +162,11 @@ class Kernel:
             if error.errno not in (EADDRNOTAVAIL, ENODEV):
                 raise
 
-    def promote_secondaries(self, index: int) -> None:
-        """Keep the kernel from removing the other IPv4 addresses of a network together with the first."""
+    def promote_secondaries(self, index: int) -> bool:
+        """Keep the kernel from removing the other IPv4 addresses of a network together with the first.
+
+        Return whether that has succeeded.
+        """
         value = pack("=HHI", 8, IPV4_DEVCONF_PROMOTE_SECONDARIES, 1)
         for kind in (IFLA_INET_CONF, AF_INET, IFLA_AF_SPEC):  # Linux 7.2 insists on the flag
             value = pack("=HH", 4 + len(value), kind | NLA_F_NESTED) + value
@@ -167,6 +176,8 @@ class Kernel:
             # The caller must still remove its address, because another node is about to add it.
             if error.errno != ENODEV:
                 print(f"Cannot set promote_secondaries, ignoring: {error.strerror}", file=sys.stderr)
+            return False
+        return True
 
     @staticmethod
     def address_body(address: Address, index: int, values: list[tuple[int, bytes]]) -> bytes:

@@ -62,3 +62,8 @@ FOREIGN = Record(ADDRESSES, ".foreign")
 """The last start was refused, because this node had the address from another source."""
 ADOPTABLE = Record(HANDOVER, "")
 """Pacemaker has added the address, perhaps with another prefix length. See "synodctl handover prepare"."""
+
+
+def configured(interface: str) -> Record:
+    """Return the record that the address has been beside one of the node's own on an interface."""
+    return Record(ADDRESSES, f".{interface}.configured")

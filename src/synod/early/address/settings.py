@@ -15,6 +15,7 @@ PROBE_MSEC = 20
 PROBE_MSEC_MAX = 5000
 # Longer than a link needs to negotiate again, or a network manager to create it again.
 LINK_TIMEOUT_SEC = 5
+ANNOUNCE_SEC_MAX = 86400
 
 
 class AddressError(Exception):
@@ -87,6 +88,15 @@ def parse_probe(text: str) -> float:
     if text.isascii() and text.isdecimal() and len(text) <= 4 and int(text) <= PROBE_MSEC_MAX:
         return int(text) / 1000
     raise AddressError(f"SYNOD_PROBE_MSEC={text} is not a number from 0 to {PROBE_MSEC_MAX}", 2)
+
+
+def parse_announce_interval(text: str) -> int:
+    """Return the seconds between the announcements that follow the fourth; 0 if there are none."""
+    if text.isascii() and text.isdecimal() and len(text) <= 5 and int(text) <= ANNOUNCE_SEC_MAX:
+        return int(text)
+    if text:
+        raise AddressError(f"SYNOD_ANNOUNCE_SEC={text} is not a number from 0 to {ANNOUNCE_SEC_MAX}", 2)
+    return 0
 
 
 def parse_link_timeout(text: str) -> float:

@@ -15,7 +15,15 @@ from _socket import (
 )
 from time import monotonic, sleep
 
-from synod.early.address.interfaces import has_network, require_carrier, take
+from synod.early.address.interfaces import (
+    has_lost_configuration,
+    has_network,
+    is_source,
+    own_addresses,
+    require_carrier,
+    take,
+    withdraw,
+)
 from synod.early.address.neighbours import Segment, announce
 from synod.early.address.netlink import (
     MESSAGES_MAX,
@@ -26,13 +34,15 @@ from synod.early.address.netlink import (
     Kernel,
     Link,
 )
-from synod.early.address.settings import Address, AddressError, parse_probe, setting
+from synod.early.address.settings import Address, AddressError, parse_announce_interval, parse_probe, setting
 from synod.early.agent_call import report_failed_check
 from synod.early.notify import notify
 from synod.early.paths import MEMBER, root_directory
 
 # Neighbours may miss the first announcement, as a switch port that has just come up is still learning.
 REPEAT_SEC = (0.2, 1.2)
+# The next announcement, like keepalived's garp_master_delay. From then on a monitor sends them.
+LATE_REPEAT_SEC = 5
 # The interval between attempts to repair the address, unless the kernel reports a change.
 RETRY_SEC = 1
 # Changes come in bursts. The pause also limits the work if another program keeps removing the address.
@@ -47,6 +57,8 @@ class Watch:
         self.address, self.link, self.kernel = address, link, kernel
         self.problem, self.problem_since = "", 0.0
         self.repeats = repeat_times()
+        self.interval_sec = parse_announce_interval(setting("SYNOD_ANNOUNCE_SEC"))
+        self.late_at: float | None = monotonic() + LATE_REPEAT_SEC
         self.changes = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, 0)
         group = RTMGRP_IPV4_IFADDR if address.family == AF_INET else RTMGRP_IPV6_IFADDR
         self.changes.bind((0, RTMGRP_LINK | group))
@@ -66,7 +78,8 @@ class Watch:
                 self.set_problem(f"{self.address} on {self.link.name}: {error.strerror or error}")
             if self.problem and monotonic() - self.problem_since >= timeout_sec:
                 fail(self.address, self.problem)
-            repeat_sec = max(self.repeats[0] - monotonic(), 0) if self.repeats else None
+            due = self.repeats[0] if self.repeats else None if until_in_order else self.late_at
+            repeat_sec = None if due is None else max(due - monotonic(), 0)
             if self.problem or not until_in_order:
                 self.wait(RETRY_SEC if self.problem else repeat_sec)
             elif repeat_sec is None:
@@ -79,18 +92,27 @@ class Watch:
     def repair(self) -> None:
         """Add and announce the address as necessary. Raises AddressError or OSError if it is not usable."""
         address, old = self.address, self.link
-        links = self.kernel.links()
-        link = next((links.get(one.index) for one in self.kernel.copies(address)), None)
+        links, holdings = self.kernel.links(), self.kernel.holdings(address.family)
+        link = next((links.get(one.index) for one in holdings if one.packed == address.packed), None)
+        if link is not None and is_misplaced(
+            address, link, holdings, own_addresses(address.family, holdings)
+        ):
+            withdraw(address, link, self.kernel)
+            self.link, link, holdings = link, None, self.kernel.holdings(address.family)
         is_lost = link is None
         if link is None:
-            link = self.add_again(links, self.kernel.holdings(address.family))
+            link = self.add_again(links, holdings)
         require_carrier(address, link)
         self.link = link
         if is_lost or self.problem or link.mac != old.mac:
-            self.repeats = [0, *repeat_times()]
+            self.repeats, self.late_at = [0, *repeat_times()], monotonic() + LATE_REPEAT_SEC
         if self.repeats and self.repeats[0] <= monotonic():
             del self.repeats[0]
-            announce(Segment(link, address) if link.has_neighbours else None)
+        elif self.late_at is not None and self.late_at <= monotonic():
+            self.late_at = monotonic() + self.interval_sec if self.interval_sec else None
+        else:
+            return
+        announce(Segment(link, address) if link.has_neighbours else None)
 
     def add_again(self, links: dict[int, Link], holdings: list[Holding]) -> Link:
         """Add a lost address, and return its interface. Raises AddressError or OSError."""
@@ -100,7 +122,8 @@ class Watch:
             raise AddressError(f"{address}: the interface {name} no longer exists")
         require_carrier(address, link)
         # Wait for the node's own address: the first IPv4 address is the source of outgoing connections.
-        if not setting("SYNOD_INTERFACE") and not has_network(address, link, holdings):
+        own = own_addresses(address.family, holdings)
+        if not setting("SYNOD_INTERFACE") and not has_network(address, link, own):
             raise AddressError(f"{address}: {name} no longer has an address in that network")
         seconds = parse_probe(setting("SYNOD_PROBE_MSEC"))
         take(address, link, self.kernel, holdings, seconds, tuple(each.mac for each in links.values()))
@@ -129,6 +152,14 @@ class Watch:
                 self.changes.recv(1)
         except OSError:
             return  # a timeout, an empty queue, or a queue overflow
+
+
+def is_misplaced(address: Address, link: Link, holdings: list[Holding], own: list[Holding]) -> bool:
+    """Return whether an address must leave its interface, to come back behind the node's own address.
+
+    ``own`` are the own_addresses() among the ``holdings``.
+    """
+    return has_lost_configuration(address, link, own) or is_source(address, link, holdings, own)
 
 
 def repeat_times() -> list[float]:
