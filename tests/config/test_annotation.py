@@ -116,6 +116,8 @@ def test_all_keys():
         "HealthCheckIntervalSec=2",
         "HealthCheckTimeoutSec=500ms",
         "HealthCheckThreshold=5",
+        "HealthCheckRise=4",
+        "FailbackDelaySec=1min",
         "KillMountUsers=no",
         "FailureRetry=yes",
     )
@@ -179,9 +181,17 @@ def test_all_keys():
         health_interval_usec=2_000_000,
         health_timeout_usec=500_000,
         health_threshold=5,
+        health_rise=4,
+        failback_delay_usec=60_000_000,
         kills_mount_users=False,
         retries_after_expiry=True,
     )
+
+
+def test_a_check_of_the_node_takes_no_condition_from_the_defaults():
+    host = Host(defaults={"where": (Condition(attribute="fit", operator=Operator.EQUAL, value="1"),)})
+    found = spec("Instances=all", "NodeCheck=fit", "Where=rack=r1", host=host)
+    assert (found.node_check, [str(one) for one in found.where]) == ("fit", ["rack=r1"])
 
 
 def test_a_floating_unit_has_no_grants_and_takes_no_default_that_could_keep_it_down():

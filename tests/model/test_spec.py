@@ -96,6 +96,9 @@ specs = st.builds(
     health_interval_usec=st.integers(1, 9),
     health_timeout_usec=st.integers(1, 9),
     health_threshold=st.integers(1, 9),
+    health_rise=st.integers(1, 9),
+    node_check=st.sampled_from(["", "fit"]),
+    failback_delay_usec=st.integers(0, 9),
     kills_mount_users=st.booleans(),
     retries_after_expiry=st.booleans(),
 )
@@ -119,6 +122,8 @@ NUMBERS = (
     "health_interval_usec",
     "health_timeout_usec",
     "health_threshold",
+    "health_rise",
+    "failback_delay_usec",
 )
 
 
@@ -240,8 +245,8 @@ def test_every_field_counts(spec):
             changed = replace(spec, **{field.name: not value})
         elif field.name == "when_failed":
             changed = replace(spec, when_failed=next(one for one in Reaction if one is not value))
-        elif field.name == "health_check":
-            changed = replace(spec, health_check=f"{value}x")
+        elif field.name in ("health_check", "node_check"):
+            changed = replace(spec, **{field.name: f"{value}x"})
         elif field.name == "unit":
             changed = replace(spec, unit=UnitName("zzzz-other.slice"))
         else:

@@ -18,7 +18,13 @@ pytestmark = pytest.mark.slow
 
 STUB = ROOT / "libexec/synod-stub"
 METHODS = {
-    one.name: one for one in (methods.HEALTH_CHECK, methods.HEALTH_CHECK_FAILED, methods.HEALTH_CHECK_PASSED)
+    one.name: one
+    for one in (
+        methods.HEALTH_CHECK,
+        methods.HEALTH_CHECK_FAILED,
+        methods.HEALTH_CHECK_PASSED,
+        methods.NODE_CHECKED,
+    )
 }
 
 
@@ -40,6 +46,8 @@ class Checks(socketserver.ThreadingUnixStreamServer):
             self.passed.append((unit, self.runs("runs")))
         elif "reason" in params:
             self.reasons[unit].append(params["reason"])
+        elif "has_passed" in params:
+            self.reasons[unit].append((self.runs("runs"), params["has_passed"]))
         else:
             self.errors[unit] = params.get("error", "")
         request.sendall(wire.encode_reply(wire.Reply(0, "", self.settings[unit])))
@@ -109,6 +117,18 @@ def test_only_consecutive_failures_count(checks):
     unit = checks.start("web", "echo >>runs; test $(wc -l <runs) = 3", threshold=3)
     wait(lambda: checks.reasons[unit])
     assert re.findall(r"\((\d) of 3\)|succeeds again", checks.journal(unit)) == ["1", "2", "", "1", "2", "3"]
+
+
+def test_a_check_of_the_node_reports_what_has_come_often_enough_in_a_row(checks):
+    script = "echo >>runs; case $(wc -l <runs) in 1|3|4|5|6|9) ;; *) false; esac"
+    unit = checks.start("fit", script, rise=3, threshold=2)
+    wait(lambda: len(checks.reasons[unit]) > 3)
+    assert checks.reasons[unit][:4] == [(5, True), (6, True), (8, False), (11, False)]
+
+
+def test_a_check_of_the_node_does_not_wait_for_its_first_interval(checks):
+    unit = checks.start("fit", "echo >>runs", rise=1, interval_usec=3_600_000_000)
+    wait(lambda: checks.reasons[unit] == [(1, True)])
 
 
 def test_a_command_has_the_environment_and_limits_of_its_unit_and_leaves_no_process(checks):

@@ -52,6 +52,7 @@ def repair_all(world: CheckedWorld) -> None:
         if machine.specs != world.specs:
             machine.reload(world.specs)
         machine.is_crash_looping = False
+        machine.failing_checks = {}
         if machine.agent is not None:
             machine.agent.set_relaying(is_relaying=True)
         machine.devices.update(dict.fromkeys(machine.devices, "works"))

@@ -33,7 +33,7 @@ from synod.model.attributes import NAME, Condition, Operator, Preference
 from synod.model.commands import RequestedRole, TicketVerb
 from synod.model.placement import Affinity, Share, Use
 from synod.model.rows import DEFAULT_LEASE_USEC
-from synod.model.spec import Reaction, UnitSpec
+from synod.model.spec import AFFINITY_FIELDS, UNIT_LISTS, Reaction, UnitSpec
 from synod.model.unit_state import is_checked
 from synod.sim.clock import DRIFT_PPM_MAX, Rng
 from synod.sim.machine.machine import MakeNode
@@ -373,7 +373,33 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
                 shutdown_wait_usec=rng.fork("shutdown", unit).pick((0, 0, 0, 0, 20 * USEC_PER_SEC, None)),
             )
         )
-    return with_rare_keys(rng, specs, names)
+    return with_owner(rng.fork("owner"), with_rare_keys(rng, specs, names))
+
+
+def with_owner(rng: Rng, specs: list[UnitSpec]) -> list[UnitSpec]:
+    """In some runs, tie the first unit to the second as Address= does: it follows, but starts first."""
+    address, owner, *others = specs
+    if not rng.chance(0.1):
+        return specs
+    address = UnitSpec(
+        unit=address.unit,
+        colocate_with=(owner.unit,),
+        stickiness=0,
+        failure_expire_usec=Usec(20 * USEC_PER_SEC),
+        is_managed=owner.is_managed,
+        tickets=owner.tickets,
+        stops_without_ticket=owner.stops_without_ticket,
+        stops_without_quorum=owner.stops_without_quorum,
+        fences_when_stuck=owner.fences_when_stuck,
+    )
+    untied: dict[str, Any] = dict.fromkeys((*UNIT_LISTS, *AFFINITY_FIELDS, "shares"), ())
+    needs: dict[str, Any] = {
+        "requires": (address.unit,),
+        "after": (address.unit,),
+        "instances": 1,
+        "starts_first": False,
+    }
+    return [address, replace(owner, **untied | needs), *others]
 
 
 def draw_partners(rng: Rng, unit: UnitName, earlier: list[UnitName]) -> tuple[UnitName, ...]:

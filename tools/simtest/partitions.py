@@ -6,6 +6,9 @@ run has converged, the cluster is split and loses machines. The rules look only 
 
 - F1: each part that may run the group has an instance of each unit, at the latest after TAKEOVER_USEC.
 - F2: when all nodes are in contact again, exactly one node runs the group.
+
+In some of these runs the address tests a NodeCheck=, which fails on some machines. F1 and F2 then count only
+the machines that pass, and the others must not have the address.
 """
 
 from collections.abc import Sequence
@@ -17,9 +20,9 @@ from simtest.core.violation import StuckError, ViolationError
 from simtest.faults import Fault
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.protocol.requests import StartUnits
-from synod.model.attributes import NAME, Preference
+from synod.model.attributes import NAME, PASSED, Condition, Operator, Preference
 from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
 from synod.sim.clock import Rng
@@ -31,6 +34,7 @@ TAKEOVER_USEC: Final = 70 * USEC_PER_SEC
 """A node may be reset for its exclusive units, boot, and wait for a silent peer and for a better node."""
 ADDRESS: Final = UnitName("synod-address@floating.service")
 PROXY: Final = UnitName("proxy.service")
+CHECK: Final = UnitName("fitness.service")
 _EVENTS: Final = (
     "start",
     "start",
@@ -66,6 +70,8 @@ def with_floating_group(rng: Rng, world: CheckedWorld, faults: list[Fault]) -> l
             replace(proxy, binds_to=(ADDRESS,)) if rng.chance(0.5) else replace(proxy, requires=(ADDRESS,))
         )
     world.floating_group = {ADDRESS: address, PROXY: proxy}
+    if (drawn := rng.fork("node check")).chance(0.4):
+        world.floating_group |= _with_check(drawn, world, address)
     world.specs |= world.floating_group
     for machine in world.machines.values():
         machine.reload(machine.specs | world.floating_group)
@@ -80,6 +86,29 @@ def with_floating_group(rng: Rng, world: CheckedWorld, faults: list[Fault]) -> l
     return found
 
 
+def _with_check(rng: Rng, world: CheckedWorld, address: UnitSpec) -> dict[UnitName, UnitSpec]:
+    """Return a check, and the address with a condition on it."""
+    _draw_results(rng, world)
+    check = UnitSpec(
+        unit=CHECK,
+        instances=None,
+        node_check="fit",
+        health_check="check",
+        health_interval_usec=Usec(rng.between(1, 3) * USEC_PER_SEC),
+        health_threshold=rng.between(1, 3),
+        health_rise=rng.between(1, 3),
+    )
+    condition = Condition(attribute="fit", operator=Operator.EQUAL, value=PASSED)
+    delay_usec = rng.pick((0, 5 * USEC_PER_SEC))
+    tester = replace(address, wants=(CHECK,), where=(condition,), failback_delay_usec=delay_usec)
+    return {CHECK: check, ADDRESS: tester}
+
+
+def _draw_results(rng: Rng, world: CheckedWorld) -> None:
+    for machine in world.machines.values():
+        machine.failing_checks = {CHECK: None} if rng.chance(0.4) else {}
+
+
 def split(rng: Rng, world: CheckedWorld) -> None:
     """Start the group of a converged cluster, split the cluster, and heal it. Raises ViolationError."""
     names = tuple(world.machines)
@@ -89,6 +118,8 @@ def split(rng: Rng, world: CheckedWorld) -> None:
     world.run(USEC_PER_SEC)  # a node that boots alone knows the entries that it has seen committed
     side = [name for name in names if rng.chance(0.5)]
     world.network.isolate(side.__contains__, names)
+    if CHECK in world.floating_group:
+        _draw_results(rng.fork("node check"), world)
     for machine in world.machines.values():
         if rng.chance(0.3):
             world.run(rng.between(0, 3 * USEC_PER_SEC))
@@ -102,6 +133,10 @@ def split(rng: Rng, world: CheckedWorld) -> None:
         if not machine.is_on:
             machine.power_on()
     _expect(world, [names], "F2", is_exact=True)
+    if CHECK in world.floating_group:
+        for machine in world.machines.values():
+            machine.failing_checks = {}
+        _expect(world, [names], "F2", is_exact=True)
 
 
 def _expect(world: CheckedWorld, parts: Sequence[Sequence[NodeName]], rule: str, *, is_exact: bool) -> None:
@@ -110,7 +145,8 @@ def _expect(world: CheckedWorld, parts: Sequence[Sequence[NodeName]], rule: str,
             machines = [world[name] for name in part if world.roles.get(name) is not RequestedRole.WITNESS]
             homes = [one.name for one in machines if is_active(one, ADDRESS) and is_active(one, PROXY)]
             copies = [one.name for one in machines if is_active(one, ADDRESS)]
-            if any(one.is_on for one in machines) and (not homes or (is_exact and len(copies) > 1)):
+            fit = [one.name for one in machines if one.is_on and CHECK not in one.failing_checks]
+            if (fit and not homes) or (is_exact and len(copies) > 1) or not set(copies) <= set(fit):
                 return f"{rule} floating: of {part}, {homes} run the group, and {copies} the address"
         return ""
 

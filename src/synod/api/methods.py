@@ -110,6 +110,7 @@ ADOPT: Final = Method("adopt", parameters.AdoptParams, None, record="adopt {unit
 HEALTH_CHECK: Final = Method("health-check", parameters.CheckParams, replies.HealthCheck | None)
 HEALTH_CHECK_FAILED: Final = Method("health-check-failed", parameters.FailedCheckParams, None)
 HEALTH_CHECK_PASSED: Final = Method("health-check-passed", parameters.UnitParams, None)
+NODE_CHECKED: Final = Method("node-checked", parameters.NodeCheckParams, None)
 REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, list[replies.WatchedMount])
 MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None)
 """Its success permits the caller to end the processes."""

@@ -103,6 +103,12 @@ class FailedCheckParams(UnitParams):
     reason: NonEmpty
 
 
+class NodeCheckParams(UnitParams):
+    """The result of a unit's NodeCheck=."""
+
+    has_passed: Flag
+
+
 class SeenDisk(TypedDict):
     """The device of a mount. ``Disk`` and ``DiskSeen`` of the engine describe the fields."""
 

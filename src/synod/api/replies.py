@@ -242,6 +242,8 @@ class HealthCheck(TypedDict):
     interval_usec: int
     timeout_usec: int
     threshold: int
+    rise: NotRequired[int]
+    """Only for a NodeCheck=, whose results go to ``node-checked``."""
 
 
 class WatchedMount(TypedDict):

@@ -28,6 +28,7 @@ from synod.config.keys import (
 )
 from synod.config.specifiers import Host, expand
 from synod.config.terms import parse_share, split_share, ticket_problem
+from synod.early.address.owner import Owner, parse_address, why_no_owner
 from synod.early.gating import (
     NAME_LENGTH_MAX,
     PULLING,
@@ -39,7 +40,7 @@ from synod.early.gating import (
 )
 from synod.early.unit_names import split_name
 from synod.early.unit_syntax import COMMENTS, Assignment, IniFile, boolean_setting, words
-from synod.model.attributes import Preference
+from synod.model.attributes import Condition, Preference
 from synod.model.commands import COMMAND_BYTES_MAX
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.spec import NAMES_MAX, NEGATION, UnitSpec
@@ -104,6 +105,7 @@ def parse_annotation(unit: UnitName, files: Sequence[IniFile], host: Host) -> An
     try:
         for file in files:
             reader.read(file)
+        reader.add_addresses(files)
         return reader.result(implicit_after=_has_implicit_after(unit, files))
     except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
         path, line = reader.origin or (files[0].path, 0)
@@ -161,6 +163,8 @@ class _Reader:
             self.extend_terms(assignment, file)
         elif key in SCALAR_KEYS:
             self.scalar(assignment, file)
+        elif key == "Address":
+            self.check_addresses(assignment, file)
         elif key in SYSTEMD_KEYS:
             self.complain(
                 "unsupported-key",
@@ -206,6 +210,35 @@ class _Reader:
         if len(names) > NAMES_MAX:
             self.complain("bad-value", file, assignment.line, f"{key}= lists more than {NAMES_MAX} names")
             names.clear()
+
+    def check_addresses(self, assignment: Assignment, file: str) -> None:
+        """Report the first mistake in a line of Address=."""
+        self.lists.setdefault("Address", {})
+        for word in words(assignment.value):
+            try:
+                parse_address(word)
+                problem = why_no_owner(self.unit, file)
+            except ValueError as error:
+                problem = str(error)
+            if problem:
+                self.complain_of_value(file, assignment, word, problem)
+                break
+
+    def add_addresses(self, files: Sequence[IniFile]) -> None:
+        """Add the dependencies for which Address= stands. Its mentions have the units as values."""
+        if "Address" not in self.lists:
+            return
+        owner = Owner(self.unit, list(files))
+        for name, (_, file, line) in owner.addresses.items():
+            for key in ("Address", *owner.keys):
+                mention = Mention(key=key, value=name, file=file, line=line)
+                self.lists.setdefault(key, {}).setdefault(name, mention)
+        if owner.addresses and self.values.get("instances", 1) is None:
+            self.values.pop("is_floating", None)  # the key is for the addresses
+        for key in owner.keys if owner.addresses else ():
+            if len(self.lists[key]) > NAMES_MAX:
+                text = f"with Address=, {key}= has more than {NAMES_MAX} names"
+                self.complain("too-large", *(self.origin or ("", 0)), text)
 
     def is_of_others(self, mention: Mention) -> bool:
         """Report a mention of this unit or of a Synod unit. Return False if the unit names itself."""
@@ -291,6 +324,8 @@ class _Reader:
             overlap, instances = self.scalars["AllowOverlap"], self.scalars["Instances"].value
             text = f"AllowOverlap=yes needs Instances=1, not Instances={instances}"
             self.complain("overlap", overlap.file, overlap.line, text, hint="remove either")
+        if self.values.get("node_check"):
+            self.check_node_check()
         mentions = [mention for names in self.lists.values() for mention in names.values()]
         if implicit_after:
             mentions += self.implicit_after()
@@ -306,6 +341,21 @@ class _Reader:
             file=file,
             line=line,
         )
+
+    def check_node_check(self) -> None:
+        """Report a check that is not per-node, or that could not run before it has passed."""
+        own = self.scalars["NodeCheck"]
+        if self.values.get("instances", 1) is not None and self.values.get("health_check"):
+            text = f"NodeCheck={own.value} needs Instances=all, because the check runs on every candidate"
+            self.complain("bad-value", own.file, own.line, text, hint="give the check a unit of its own")
+        terms, mentions = self.terms.get("Where", {}), self.lists.get("Where", {})
+        for name, mention in list(mentions.items()):
+            term = terms[name]
+            if (mention.file, mention.line) == self.origin:  # from [Defaults], where it may test this check
+                del terms[name], mentions[name]
+            elif isinstance(term, Condition) and term.attribute == own.value:
+                text = f"Where={name} would keep NodeCheck={own.value} from running"
+                self.complain("bad-value", mention.file, mention.line, text, hint="remove the condition")
 
     def check_size(self, mentions: Sequence[Mention], file: str, line: int) -> None:
         """Report an annotation that exceeds a limit although each of its lines is valid."""

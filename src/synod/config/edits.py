@@ -11,12 +11,14 @@ from pathlib import Path
 
 from synod.base.errors import ConfigError, UsageError
 from synod.base.ids import UnitName, is_unit_name
+from synod.config.addresses import addresses_of, owners_among, with_owner
 from synod.config.dropins import scan
 from synod.config.finding import Severity
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.specifiers import Host
 from synod.early.unit_names import dropin_stems, is_prefix_name, split_name
 from synod.model.spec import UnitSpec
+from synod.model.unit_state import is_address
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,10 +60,15 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
     plain = [name for name in names if split_name(name).instance != ""]
     found: list[Edit] = []
     queue = list(dict.fromkeys((*plain, *known)))
+    seen = set(queue)
     unnamed: list[UnitName] = []  # the instances that these files are the first to name
-    for name in queue:
+    edited: dict[UnitName, LoadedUnit] = {}
+    readdressed: dict[UnitName, None] = {}  # the addresses that an edited unit has or had
+    # The addresses come last, because they take settings from their owners.
+    while queue:
+        name = queue.pop(next((place for place, one in enumerate(queue) if not is_address(one)), 0))
         own = [path for path, stem in subjects.items() if stem in dropin_stems(name)]
-        if not own and name not in unnamed:
+        if not own and name not in unnamed and name not in readdressed:
             continue
         installed = index.find(name)
         fragment, dropins = installed.fragment, {path.name: path for path in installed.dropins}
@@ -72,6 +79,10 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
                 fragment = path
         before = parse_unit(installed.fragment, installed.dropins, unit=name, host=host)
         after = parse_unit(fragment, [dropins[key] for key in sorted(dropins)], unit=name, host=host)
+        if name in readdressed:
+            after = with_owner(after, owners_among(edited.values()).get(name), host)
+        edited[name] = after
+        readdressed |= dict.fromkeys((*addresses_of(before), *addresses_of(after)))
         kept = [path for path in installed.dropins if dropins[path.name] not in own]
         rest = parse_unit(None if fragment in own else fragment, kept, unit=name, host=host)
         is_new = installed.fragment is None and fragment is not None
@@ -79,9 +90,10 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
         if own or edit.spec is not None:
             found.append(edit)
         if edit.spec is not None and name not in unnamed:
-            new = [one for one in edit.spec.named if split_name(one).instance and one not in queue]
+            new = [one for one in edit.spec.named if split_name(one).instance and one not in seen]
             unnamed += new
             queue += new
+            seen.update(new)
     return found
 
 

@@ -12,10 +12,12 @@ from synod.config.terms import (
     parse_check_interval,
     parse_command,
     parse_condition,
+    parse_delay,
     parse_failure_limit,
     parse_instances,
     parse_loss_policy,
     parse_move_mode,
+    parse_node_check,
     parse_node_shutdown,
     parse_preference,
     parse_quorum_loss,
@@ -95,6 +97,7 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "DependencyTimeoutSec": ("dependency_timeout_usec", parse_timeout),
     "Manage": ("is_managed", parse_yes_no),
     "Failback": ("fails_back", parse_yes_no),
+    "FailbackDelaySec": ("failback_delay_usec", parse_delay),
     "Influence": ("has_influence", parse_yes_no),
     "LossPolicy": ("stops_without_ticket", parse_loss_policy),
     "OnUnitFailure": ("when_failed", parse_reaction),
@@ -107,11 +110,14 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "HealthCheckIntervalSec": ("health_interval_usec", parse_check_interval),
     "HealthCheckTimeoutSec": ("health_timeout_usec", parse_timeout),
     "HealthCheckThreshold": ("health_threshold", parse_threshold),
+    "HealthCheckRise": ("health_rise", parse_threshold),
+    "NodeCheck": ("node_check", parse_node_check),
     "KillMountUsers": ("kills_mount_users", parse_yes_no),
 }
 """Key -> (field of UnitSpec, parser), for the keys whose last assignment wins."""
 
-KEYS: Final = (*LIST_KEYS, *TERM_KEYS, *SCALAR_KEYS)
+KEYS: Final = (*LIST_KEYS, *TERM_KEYS, *SCALAR_KEYS, "Address")
+"""Address= has no field: it adds to the dependencies (early/address/owner.py)."""
 
 SYSTEMD_KEYS: Final = ("JoinsNamespaceOf", "RequiresMountsFor", "WantsMountsFor")
 """Dependencies of systemd.unit(5) that are not supported across nodes."""

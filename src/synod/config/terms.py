@@ -15,7 +15,16 @@ from synod.base.usec import Usec
 from synod.config.specifiers import Host, expand
 from synod.config.values import parse_timeout
 from synod.early.unit_syntax import parse_boolean
-from synod.model.attributes import INFINITY, MEASURE, NAME, Condition, Operator, Preference
+from synod.model.attributes import (
+    INFINITY,
+    MEASURE,
+    NAME,
+    Condition,
+    Operator,
+    Preference,
+    assignment_problem,
+    is_built_in,
+)
 from synod.model.placement import AMOUNT_MAX, MOST_MAX, Affinity, Share, Spread, Use
 from synod.model.spec import (
     FAILURE_LIMIT_MAX,
@@ -73,10 +82,26 @@ def parse_check_interval(text: str) -> Usec:
 
 
 def parse_threshold(text: str) -> int:
-    """Parse HealthCheckThreshold=."""
+    """Parse HealthCheckThreshold= or HealthCheckRise=."""
     if not _is_count(text, len(str(FAILURE_LIMIT_MAX))) or not 1 <= int(text) <= FAILURE_LIMIT_MAX:
         raise ValueError(f"write a number from 1 to {FAILURE_LIMIT_MAX}")
     return int(text)
+
+
+def parse_node_check(text: str) -> str:
+    """Check the attribute of NodeCheck=, and return it unchanged."""
+    if is_built_in(text):
+        raise ValueError("that attribute is built in; choose another name")
+    if assignment_problem(text, ""):
+        raise ValueError(
+            "write the name of an attribute, as in NodeCheck=primary, and the command in HealthCheck="
+        )
+    return text
+
+
+def parse_delay(text: str) -> int:
+    """Parse a time span that may be 0."""
+    return 0 if text in ("0", "0s") else parse_timeout(text)
 
 
 def parse_command(text: str) -> str:

@@ -77,6 +77,7 @@ from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.job_notes import JobNotes
 from synod.engine.units.late import LateInstances
+from synod.engine.units.node_checks import NodeChecks
 from synod.engine.units.on_exit import ExitReporter
 from synod.engine.units.outages import Outages
 from synod.engine.units.per_node import PerNodeController
@@ -164,6 +165,7 @@ class Components:
         self.health: Final = HealthFailures(
             view, self.exclusive, self.per_node, self.exit_reporter, self.proposals, self.job_notes
         )
+        self.node_checks: Final = NodeChecks(view, self.proposals)
         self.outages: Final = Outages(view, self.readiness, self.start_check)
         self.elections: Final = Elections(view, self.per_node)
         self.missed_runs: Final = MissedRuns(view, self.proposals, self.per_node.wanted_at_boot)
@@ -214,10 +216,13 @@ class Components:
             self.readiness,
             self.start_check,
             self.per_node.recovery,
+            self.node_checks,
             self.stop_requests.may_be_stopped,
         )
         contacts = Contacts(view, self.suspicions.has_answered_probe)
-        self.floating: Final = FloatingUnits(view, contacts, members, lambda: log_core.quorate)
+        self.floating: Final = FloatingUnits(
+            view, contacts, members, self.node_checks, lambda: log_core.quorate
+        )
 
         # This node: its registration, lease, watchdog and departure
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, self.late, lease.asked)
@@ -356,6 +361,7 @@ class Components:
             (self.agent_stop, self.agent_stop.tick),
             (self.leader_tasks, lambda: self.leader_tasks.tick(log_core.voters, log_core.learners, log.lag)),
             (self.elections, None),
+            (self.node_checks, None),
             (self.floating, None),
             (self.provider_starts, None),
             (self.locks, None),

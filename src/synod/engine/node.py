@@ -511,7 +511,8 @@ class Node:
         components.barriers.recheck()
         components.start_requests.reconcile()
         components.stop_requests.reconcile()
-        # After the stop requests, because a user's stop must not be undone.
+        components.node_checks.reconcile()
+        # After the stop requests, because a user's stop must not be undone, and after the checks.
         components.floating.reconcile()
         components.stop_failures.proofs.reconcile()
         components.elections.reconcile()

@@ -32,6 +32,7 @@ from synod.engine.protocol.requests import (
     MountBusy,
     MoveLog,
     MoveTo,
+    NodeChecked,
     NoteCheckError,
     PassReload,
     PauseAll,
@@ -79,6 +80,9 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case NoteCheckError():
             components.job_notes.note_check_error(request.unit, request.error)
+            view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
+        case NodeChecked():
+            components.node_checks.handle(request)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case MountBusy():
             components.stop_failures.busy_mounts.handle(client, request)

@@ -44,6 +44,10 @@ COPY_PREFIX: Final = "copy-"
 UNCONFIRMED: Final = "unconfirmed"
 """The value of ready-NAME while a replicated device has to meet its peer before a promotion (copies.py)."""
 
+PASSED: Final = "1"
+FAILED: Final = "0"
+"""The values that a HealthCheck= gives the attribute of its NodeCheck=."""
+
 MEASURE: Final = "@"
 """As the value of a Preference: the attribute is not compared, but used as a number of points."""
 

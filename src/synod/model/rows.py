@@ -2,7 +2,7 @@
 """The rows of the replicated state: one per unit, one per node."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -748,8 +748,11 @@ def is_stopped_by_hand(row: Row, nodes: Mapping[NodeName, NodeRow]) -> bool:
     return bool(notes) and all(note.stopped_revision == row.revision for note in notes)
 
 
-def barred(spec: UnitSpec, node: NodeRow) -> str:
-    """Return the annotation key or role that permanently excludes a node for a unit, if any."""
+def barred(spec: UnitSpec, node: NodeRow, ignored: Container[str] = ()) -> str:
+    """Return the annotation key or role that excludes a node for a unit, if any.
+
+    Conditions on the ``ignored`` attributes do not count.
+    """
     if node.role is RequestedRole.WITNESS:
         return "a witness runs no units"
     if spec.nodes and node.name not in spec.nodes:
@@ -758,7 +761,7 @@ def barred(spec: UnitSpec, node: NodeRow) -> str:
         return "AvoidNodes= names it"
     for condition in spec.where:
         found = node.attribute(condition.attribute)
-        if not condition.holds(found):
+        if not condition.holds(found) and condition.attribute not in ignored:
             copy = COPY_PREFIX + condition.attribute.removeprefix(READY_PREFIX)
             if condition.attribute.startswith(READY_PREFIX) and node.attribute(copy) not in (None, CURRENT):
                 return f"its copy may lack acknowledged writes ({copy}={node.attribute(copy)})"

@@ -22,6 +22,8 @@ from synod.model.attributes import (
     Condition,
     Preference,
     check_score,
+    is_attribute_name,
+    is_built_in,
 )
 from synod.model.placement import Affinity, Share, Spread, Use
 
@@ -189,6 +191,12 @@ class UnitSpec:
     """
     stop_after: tuple[UnitName, ...] = field(default=(), metadata={SINCE: 2})
     """The units that stop before this unit if both stop, even if this unit starts after them."""
+    node_check: str = field(default="", metadata={SINCE: 2})
+    """The attribute in which this unit rates its node (NodeCheck=); see node_checks.py."""
+    health_rise: int = field(default=1, metadata={SINCE: 2})
+    """The number of consecutive successful checks after which the node has passed a NodeCheck=."""
+    failback_delay_usec: int = field(default=0, metadata={SINCE: 2})
+    """How long a node must have been the better one before a floating unit fails back to it."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):
@@ -207,6 +215,7 @@ class UnitSpec:
         _check_unique("uses", tuple(use.attribute for use in self.uses))
         _check_unique("spread", tuple(spread.attribute for spread in self.spread))
         _check_numbers(self)
+        _check_checks(self)
 
     @property
     def is_exclusive(self) -> bool:
@@ -221,7 +230,8 @@ class UnitSpec:
     @property
     def may_start_without_quorum(self) -> bool:
         """Whether this is a per-node unit whose start waits for no other unit and for no ticket."""
-        has_ties = self.awaited or self.requisite or self.conflicts or self.tickets or self.absent_tickets
+        awaited = [name for name in self.awaited if name not in self.wants or name not in self.before]
+        has_ties = awaited or self.requisite or self.conflicts or self.tickets or self.absent_tickets
         return not (self.is_placed or has_ties)
 
     @property
@@ -329,15 +339,24 @@ def _check_numbers(spec: UnitSpec) -> None:
     check_score(spec.priority)
     if not 0 <= spec.failure_limit <= FAILURE_LIMIT_MAX:
         raise ValueError(f"failure_limit is {spec.failure_limit}, not within 0..{FAILURE_LIMIT_MAX}")
-    if not 1 <= spec.health_threshold <= FAILURE_LIMIT_MAX:
-        raise ValueError(f"health_threshold is {spec.health_threshold}, not within 1..{FAILURE_LIMIT_MAX}")
-    if len(spec.health_check) > HEALTH_CHECK_LENGTH_MAX or "\n" in spec.health_check:
-        raise ValueError(f"health_check is not one line of at most {HEALTH_CHECK_LENGTH_MAX} characters")
     for name in SPANS:
         if getattr(spec, name) <= 0:
             raise ValueError(f"{name} is not positive")
     if (spec.shutdown_wait_usec or 0) < 0:
         raise ValueError("shutdown_wait_usec is negative")
+    if spec.failback_delay_usec < 0:
+        raise ValueError("failback_delay_usec is negative")
+
+
+def _check_checks(spec: UnitSpec) -> None:
+    if not 1 <= spec.health_threshold <= FAILURE_LIMIT_MAX:
+        raise ValueError(f"health_threshold is {spec.health_threshold}, not within 1..{FAILURE_LIMIT_MAX}")
+    if not 1 <= spec.health_rise <= FAILURE_LIMIT_MAX:
+        raise ValueError(f"health_rise is {spec.health_rise}, not within 1..{FAILURE_LIMIT_MAX}")
+    if spec.node_check and (not is_attribute_name(spec.node_check) or is_built_in(spec.node_check)):
+        raise ValueError("node_check is not the name of an attribute that can be set")
+    if len(spec.health_check) > HEALTH_CHECK_LENGTH_MAX or "\n" in spec.health_check:
+        raise ValueError(f"health_check is not one line of at most {HEALTH_CHECK_LENGTH_MAX} characters")
 
 
 def _check_names(field: str, names: tuple[str, ...], *, is_valid: Callable[[str], bool]) -> None:

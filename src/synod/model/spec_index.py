@@ -117,6 +117,8 @@ class Edges:
     # The remaining indexes may hold all units, so they are not kept sorted. No entry uses their order.
     tested_by: dict[str, dict[UnitName, None]] = field(default_factory=dict)
     """For each attribute of nodes, the units that have it in ``UnitSpec.attributes``."""
+    checked_by: dict[str, dict[UnitName, None]] = field(default_factory=dict)
+    """For each attribute of nodes, the units that name it in NodeCheck=."""
     sized: dict[UnitName, None] = field(default_factory=dict)
     """The units that have Uses= or Spread=."""
     failing_back: dict[UnitName, None] = field(default_factory=dict)
@@ -148,17 +150,21 @@ class Edges:
         if old is not None:
             self.sized.pop(old.unit, None)
             self.failing_back.pop(old.unit, None)
-            for name in old.attributes:
-                del self.tested_by[name][old.unit]
-                if not self.tested_by[name]:
-                    del self.tested_by[name]
+            for index, name in self._attribute_entries(old):
+                del index[name][old.unit]
+                if not index[name]:
+                    del index[name]
         if new is not None:
             if new.needs_room:
                 self.sized[new.unit] = None
             if new.fails_back:
                 self.failing_back[new.unit] = None
-            for name in new.attributes:
-                self.tested_by.setdefault(name, {})[new.unit] = None
+            for index, name in self._attribute_entries(new):
+                index.setdefault(name, {})[new.unit] = None
+
+    def _attribute_entries(self, spec: UnitSpec) -> list[tuple[dict[str, dict[UnitName, None]], str]]:
+        tested = [(self.tested_by, name) for name in spec.attributes]
+        return [*tested, (self.checked_by, spec.node_check)] if spec.node_check else tested
 
     def _entries(
         self, spec: UnitSpec

@@ -102,6 +102,7 @@ from synod.model.grants import (
 from synod.model.inhibitors import InhibitorCommand
 from synod.model.instances import Instances
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, NoteJobs
+from synod.model.node_checks import with_failbacks
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules, attribute_change
@@ -202,6 +203,7 @@ class ClusterState:
         for due in (row for row in held if row.is_due and not row.is_seen_alive):
             started = self._start_providers(due, Occasion.LOSS, index)
             change = replace(change, units=tuple(dict.fromkeys((*change.units, *started))))
+        change = with_failbacks(change, self.rows, self.edges)
         self.applied = index
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)

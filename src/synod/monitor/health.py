@@ -4,6 +4,7 @@
 The monitor counts consecutive failures, and the agent decides how to react. Once the threshold is reached,
 every failure is reported. So a lost or ignored report does no harm, and the agent need not keep results.
 The first success is reported too, because a rolling restart waits for it.
+A NodeCheck= also runs at once, and reports each success from the number that it needs in a row.
 
 The monitor asks the agent for the settings before each check, so that a daemon-reload takes effect without a
 restart. It runs no check while the agent does not reply. The same request says why the command cannot be
@@ -36,7 +37,7 @@ def fetch_settings(unit: str, error: str = "") -> "HealthCheck | None":
 
 def serve(stub: Stub, unit: str) -> NoReturn:
     """Check a unit until GoneError is raised."""
-    failures, logged = 0, ""
+    failures, successes, logged, is_first = 0, 0, "", True
     settings, has_passed = fetch_settings(unit), False
     error = absence(settings["argv"][0]) if settings else ""  # the first check may be minutes away
     while True:
@@ -44,16 +45,20 @@ def serve(stub: Stub, unit: str) -> NoReturn:
             stub.log(f"<3>{unit} is not checked: {error}" if error else f"<5>{unit} is checked again.")
             fetch_settings(unit, logged := error)
         stub.rest()
-        stub.receive(now() + (settings["interval_usec"] if settings else RETRY_USEC))
+        if not (is_first and settings and "rise" in settings):
+            stub.receive(now() + (settings["interval_usec"] if settings else RETRY_USEC))
+        is_first = False
         # An agent of version 0.1 refuses a request with an error.
         previous, settings = settings, (error and fetch_settings(unit, error)) or fetch_settings(unit)
         if not settings or settings != previous:
-            failures = 0
+            failures = successes = 0
         elif (ended := _run(stub, settings)).error:
             program = settings["argv"][0]
-            failures, error = 0, absence(program) or f"cannot execute {program}: {ended.error}"
+            failures, successes, error = 0, 0, absence(program) or f"cannot execute {program}: {ended.error}"
         else:
             failures, error = _count(stub, unit, settings, ended, failures), ""
+            successes = 0 if failures else successes + 1
+            _report(unit, settings, ended, failures, successes)
             if not (failures or has_passed):
                 has_passed = True
                 call("health-check-passed", {"unit": unit}, AGENT_SEC)
@@ -65,19 +70,29 @@ def _run(stub: Stub, settings: "HealthCheck") -> Ended:
 
 
 def _count(stub: Stub, unit: str, settings: "HealthCheck", ended: Ended, failures: int) -> int:
-    """Log and report a result, and return the new number of consecutive failures."""
+    """Log a result, and return the new number of consecutive failures."""
     if ended.code == 0:
         if failures:
             stub.log(f"<5>The health check of {unit} succeeds again.")
         return 0
-    if ended.code is None:
-        reason = f"timeout after {settings['timeout_usec'] / USEC_PER_SEC:g}s"
-    else:
-        reason = f"exit status {ended.code}" if ended.code > 0 else f"signal {-ended.code}"
-    failures += 1
+    failures, reason = failures + 1, _reason(settings, ended)
     if failures <= settings["threshold"]:
         stub.log(ended.text.rstrip())
         stub.log(f"<4>The health check of {unit} failed ({failures} of {settings['threshold']}): {reason}")
-    if failures >= settings["threshold"]:
-        report_failed_check(unit, reason, AGENT_SEC)
     return failures
+
+
+def _report(unit: str, settings: "HealthCheck", ended: Ended, failures: int, successes: int) -> None:
+    """Tell the agent of a result that has come often enough in a row."""
+    has_failed = failures >= settings["threshold"]
+    if "rise" in settings:
+        if has_failed or successes >= settings["rise"]:
+            call("node-checked", {"unit": unit, "has_passed": not has_failed}, AGENT_SEC)
+    elif has_failed:
+        report_failed_check(unit, _reason(settings, ended), AGENT_SEC)
+
+
+def _reason(settings: "HealthCheck", ended: Ended) -> str:
+    if ended.code is None:
+        return f"timeout after {settings['timeout_usec'] / USEC_PER_SEC:g}s"
+    return f"exit status {ended.code}" if ended.code > 0 else f"signal {-ended.code}"

@@ -167,4 +167,5 @@ def test_quadlet(shop: Cluster) -> None:
         assert "podman run" in shop.ok(first, "systemctl", "cat", "site.service")
         run_next()
     assert node_of(shop, *units) != first
+    assert len(set(shop.show(units[1], "node1")["reports"].values())) == 1  # with or without site.service
     fail_over(shop, *units)

@@ -14,6 +14,7 @@ from synod.api.parameters import (
     FailedCheckParams,
     JobParams,
     MoveParams,
+    NodeCheckParams,
     NoParams,
     RestartParams,
     UnitParams,
@@ -158,6 +159,13 @@ async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[
 async def health_check_passed(call: Call, params: UnitParams) -> Pending[None]:
     """Let a rolling restart go on."""
     return call.submit(requests.HealthCheckPassed(unit=await _introduced(call, params)))
+
+
+@serves(methods.NODE_CHECKED)
+async def node_checked(call: Call, params: NodeCheckParams) -> Pending[None]:
+    """Pass the result of a check of this node to the engine."""
+    unit = await _introduced(call, params)
+    return call.submit(requests.NodeChecked(unit=unit, has_passed=params["has_passed"]))
 
 
 @serves(methods.REPORT_DISKS)

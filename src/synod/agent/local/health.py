@@ -89,9 +89,12 @@ def check_settings(spec: UnitSpec | None) -> HealthCheck | None:
         argv = split_command(spec.health_check, spec.unit, host_below(Path("/")))
     except ValueError as error:
         raise UsageError(f"HealthCheck= of '{spec.unit}': {error}") from None
-    return {
+    settings: HealthCheck = {
         "argv": list(argv),
         "interval_usec": spec.health_interval_usec,
         "timeout_usec": spec.health_timeout_usec,
         "threshold": spec.health_threshold,
     }
+    if spec.node_check:
+        settings["rise"] = spec.health_rise
+    return settings

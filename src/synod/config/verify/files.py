@@ -24,6 +24,7 @@ _BACKUP: Final = re.compile(r"\.conf(?![a-z])|\.(bak|disabled|off|old|orig)$|~$"
 """Found in the name of a drop-in that was set aside on purpose, such as a.conf.dpkg-old or a.bak."""
 
 _OURS: Final = (
+    "Address",
     "ColocateWith",
     "SeparateFrom",
     "Nodes",
@@ -47,6 +48,7 @@ _OURS: Final = (
     "PreferApart",
     "Manage",
     "Failback",
+    "FailbackDelaySec",
     "Ticket",
     "LossPolicy",
     "Influence",
@@ -60,6 +62,8 @@ _OURS: Final = (
     "HealthCheckIntervalSec",
     "HealthCheckTimeoutSec",
     "HealthCheckThreshold",
+    "HealthCheckRise",
+    "NodeCheck",
     "KillMountUsers",
     "FailureRetry",
 )

@@ -163,6 +163,8 @@ def _written(unit: LoadedUnit, gated: Container[str], host: Host) -> Iterator[Ed
     for key in ("After", "Before"):
         for name, file, assignment in unit.names("Unit", key, host):
             later, earlier = (unit.name, name) if key == "After" else (name, unit.name)
+            if unit.annotation is not None and name in gated and file.path.endswith(f"/{DROPIN}"):
+                continue  # a copy of the annotation as it was at the last reload
             # The next reload replaces a file made from /etc/fstab with a copy that lacks this ordering.
             if not (earlier in gated and later in STORAGE_TARGETS and is_generated(file.path)):
                 yield Edge(later=later, earlier=earlier, file=file.path, line=assignment.line)

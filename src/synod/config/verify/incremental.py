@@ -14,6 +14,7 @@ from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host
 from synod.config.verify.linter import errors, related_names
+from synod.model.unit_state import is_address
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,11 +40,13 @@ class IncrementalErrors:
             for other in others:
                 named_by.setdefault(other, []).append(name)
         # A name that a unit no longer has may have caused an error in the other unit.
-        queue = [*changed, *(one for name in changed for one in self.related.get(name, ()) if one in units)]
+        former = (one for name in changed for one in self.related.get(name, ()))
+        queue = [*changed, *(one for one in former if one in units or is_address(one))]
         reached = set(queue)
         for name in queue:
             for other in (*related.get(name, ()), *named_by.get(name, ())):
-                if other in units and other not in reached:
+                # Two units can be neighbours through an address that is no unit here.
+                if (other in units or is_address(other)) and other not in reached:
                     reached.add(other)
                     queue.append(other)
         found = {name: one for name, one in self.found.items() if name not in reached}

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.base.usec import Usec
+from synod.config.addresses import addresses_of, owners_among, with_owner
 from synod.config.annotation import Mention, defect
 from synod.config.dropins import UnitIndex, scan
 from synod.config.finding import Finding, Severity, finding
@@ -23,6 +24,7 @@ from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.ocf import is_role, resource_of
 from synod.config.settings import load_host
 from synod.config.specifiers import Host
+from synod.config.verify.addresses import foreign_networks, host_of, shared_addresses
 from synod.config.verify.dependencies import circles, edges
 from synod.config.verify.files import (
     gate_removed,
@@ -49,6 +51,7 @@ from synod.config.verify.triggers import not_enabled, triggers
 from synod.config.verify.view import SAMPLE_INSTANCE, View, at_annotation
 from synod.early.paths import DROPIN
 from synod.early.unit_names import split_name
+from synod.model.unit_state import is_address
 
 
 def verify(
@@ -75,13 +78,17 @@ def verify(
     host, run = load_host(root), generator_run(root)
     index, findings = index_of(root)
     host = replace(host, resolve=index.cluster_name)
-    units = load_all(index, host)
-    subjects = dict.fromkeys(units)
-    if files is not None:
+    units = _load_installed(index, host)
+    if files is None:
+        _complete(units, index, host)
+        subjects = dict.fromkeys(units)
+    else:
         subjects = dict.fromkeys(
             name for path in files for name in _insert(path, index, units, host, findings)
         )
-        _load_named_instances(units, index, host)
+        subjects |= dict.fromkeys(one for name in subjects for one in addresses_of(units[name]))
+        _complete(units, index, host)
+        subjects = {name: None for name in subjects if name in units}
     view = _view(units, index, host)
     for name in subjects:
         findings += _confined(_check(view, units[name]), name)
@@ -89,6 +96,8 @@ def verify(
         findings += _confined(strange_nodes(units[name], members), name) if members else ()
         if programs is not None and (files is not None or view.may_run_here(name)):
             findings += _confined(missing_program(units[name], host, programs), name)
+        if programs == Path("/"):
+            findings += _confined(foreign_networks(view, units[name]), name)
     findings += _confined(circles(view, subjects))
     if stop_usec is not None:
         findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))
@@ -115,6 +124,7 @@ def related_names(unit: LoadedUnit, host: Host) -> frozenset[UnitName]:
     A check that follows any other name must add it here, because incremental.py checks no other unit.
     """
     names = [mention.value for _, mention in _mentions([unit])]
+    names += map(host_of, addresses_of(unit))
     names += [resource_of(unit.name)] if is_role(unit.name) else []
     with contextlib.suppress(Exception):  # errors() reports it (docs/safety.md, 4.12)
         names += ordered_with(unit, host)
@@ -166,12 +176,19 @@ def _view(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) ->
     for unit, mention in _mentions(units.values()):
         named.setdefault(mention.value, []).append((unit, mention.key))
         pairs.setdefault(mention.key, []).append((unit, mention.value))
+    pairs["Address"] = [(unit.name, name) for unit in units.values() for name in addresses_of(unit)]
     has_tickets = any(any(unit.annotation.of("Ticket")) for unit in units.values() if unit.annotation)
     return View(units=units, index=index, host=host, named=named, pairs=pairs, has_tickets=has_tickets)
 
 
 def load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
     """Load all units, and the instances that they name. An unused template gets SAMPLE_INSTANCE."""
+    units = _load_installed(index, host)
+    _complete(units, index, host)
+    return units
+
+
+def _load_installed(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
     names = dict.fromkeys(index.unit_names())
     for name in tuple(names):
         parts = split_name(name)
@@ -183,14 +200,16 @@ def load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
             if not is_used and not is_as_shipped:
                 names[f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}"] = None
     loaded = (load_unit(index, name, host) for name in sorted(names))
-    units = {unit.name: unit for unit in loaded}
-    _load_named_instances(units, index, host)
-    return units
+    return {unit.name: unit for unit in loaded}
 
 
-def _load_named_instances(units: dict[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> None:
+def _complete(units: dict[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> None:
+    """Load the instances that the units name, and give each address the settings of its present owner."""
     while named := [name for name in _instances_named_by(units.values(), index) if name not in units]:
         units |= {name: load_unit(index, name, host) for name in named}
+    owners = owners_among(units.values())
+    for name in filter(is_address, list(units)):
+        units[name] = with_owner(units[name], owners.get(name), host)
 
 
 def _has_own_dropins(index: UnitIndex, name: str) -> bool:
@@ -251,6 +270,7 @@ def _check_strictly(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     annotation = unit.annotation
     if annotation is not None:
         yield from annotation.findings
+        yield from shared_addresses(view, unit, annotation)
         yield from placement(view, unit, annotation)
         yield from settings(view, unit, annotation)
         yield from gate_removed(unit)

@@ -16,6 +16,7 @@ from synod.config.load import LoadedUnit, load_unit
 from synod.config.verify.placement import COLOCATION_KEYS
 from synod.config.verify.view import View, at_annotation, eligible
 from synod.early.gating import SECTION, STORAGE_TARGETS, is_own_unit
+from synod.early.paths import DROPIN
 from synod.early.unit_names import split_name
 
 _ORDER: Final = ("After", "Before")
@@ -48,6 +49,8 @@ def local_dependencies(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         return
     for key in _KEYS:
         for name, file, assignment in unit.names("Unit", key, view.host):
+            if unit.annotation and view.annotation(name) and file.path.endswith(f"/{DROPIN}"):
+                continue  # a copy of the annotation as it was at the last reload
             line = _Line(unit=unit, key=key, name=name, file=file.path, line=assignment.line)
             yield from _judge(view, line)
     for kind, name in unit.pulled_in:

@@ -16,6 +16,7 @@ from synod.config.load import LoadedUnit
 from synod.config.verify.floating import floating_rules
 from synod.config.verify.tickets import ticket_rules
 from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
+from synod.early.address.owner import INHERITED_KEYS, PLACING_KEYS
 from synod.early.gating import PULLING
 from synod.model.attributes import INFINITY, NAME, Condition, Operator
 from synod.model.spec import Reaction, UnitSpec
@@ -240,6 +241,15 @@ def _idle_keys(view: View, spec: UnitSpec, annotation: Annotation) -> Iterator[t
     for key in ("HealthCheckIntervalSec", "HealthCheckTimeoutSec", "HealthCheckThreshold"):
         if not has_check and any(annotation.of(key)) and not _has_mount_as_part(view, spec.unit):
             yield key, "without HealthCheck="
+    if not (spec.node_check and spec.health_check):
+        yield "HealthCheckRise", "without NodeCheck= and HealthCheck="
+    yield from _idle_policies(spec)
+
+
+def _idle_policies(spec: UnitSpec) -> Iterator[tuple[str, str]]:
+    """Like _idle_keys(), for the keys that only some kinds of units follow."""
+    if not spec.is_floating:
+        yield "FailbackDelaySec", "without AllowOverlap=yes"
     if spec.is_floating:
         yield from ((key, "with AllowOverlap=yes") for key in ("Priority", "RogueCopy"))
     elif not spec.is_exclusive:
@@ -255,8 +265,11 @@ def _useless_preferences(
     view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec
 ) -> Iterator[Finding]:
     """Report preferences that have no effect."""
+    passed_on = (
+        (*INHERITED_KEYS, *PLACING_KEYS) if any(annotation.of("Address")) and not spec.is_placed else ()
+    )
     for key, when in _idle_keys(view, spec, annotation):
-        for mention in annotation.of(key):
+        for mention in annotation.of(key) if key not in passed_on else ():
             yield at_mention(mention, unit, "no-effect", f"{key}= has no effect {when}")
     if not spec.is_placed:
         return

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Turns the settings of a single unit into the lines of its drop-in."""
 
+from synod.early.address.owner import Owner
 from synod.early.gating import (
     NAME_LENGTH_MAX,
     PULLING,
@@ -110,11 +111,12 @@ class Namer:
 class Annotation:
     """The settings of a unit, in [X-Synod] and elsewhere, that its drop-in depends on."""
 
-    def __init__(self, unit: str, tree: Tree, *, is_read: bool = True) -> None:
+    def __init__(self, unit: str, tree: Tree, *, is_read: bool = True, more: IniFile | None = None) -> None:
+        """``more`` is read after the unit's files."""
         self.namer = Namer(unit, tree)
         self.lists: dict[str, dict[str, bool]] = {key: {} for key in LISTS}
         self.is_present, self.is_exclusive = False, True
-        self.is_floating = False
+        self.has_address = self.is_floating = False
         """AllowOverlap=yes. The unit keeps ``is_exclusive``, so its parts and triggers follow its gate."""
         self.places: list[str] = []
         self.nodes: list[str] = []
@@ -127,11 +129,17 @@ class Annotation:
         # A file that cannot be seen, because another generator writes it, may have Restart=.
         self.comes_back = not (self.is_visible or self.namer.is_prefix)
         assignments: list[Assignment] = []
-        for path in tree.paths(unit) if is_read else ():
-            file = tree.parse(path)
+        files = [*map(tree.parse, tree.paths(unit) if is_read else ()), *filter(None, [more])]
+        for file in files:
             self.read(file, tree)
             self.read_systemd_settings(file)
             assignments += file.assignments
+        self.owner = Owner(unit, files) if self.has_address else None
+        """What follows from Address=."""
+        if self.owner:
+            for key in self.owner.keys:
+                self.lists[key].update(dict.fromkeys(self.owner.addresses, True))
+        self.is_floating &= self.is_exclusive  # on a per-node unit, the key is for its addresses
         self.assignments = assignments if self.is_visible else []
         """The settings of all files; none if the fragment cannot be seen."""
         self.has_defaults = boolean_setting(assignments, "Unit", "DefaultDependencies", default=True)
@@ -168,6 +176,7 @@ class Annotation:
             if one.section != SECTION:
                 continue
             key, value = one.key, one.value
+            self.has_address |= key == "Address"
             if key in PLACE_KEYS:
                 self.places.append(key + "=" + value)
             if key == "Instances":

@@ -8,6 +8,7 @@ from synod.early.generator.storage import detach_storage
 from synod.early.generator.tree import Tree
 from synod.early.generator.triggers import gate_triggers
 from synod.early.unit_names import template_of
+from synod.early.unit_syntax import parse
 
 # The drop-in of a unit that the agent is not told about, and that therefore gets no grant.
 CLOSED = (NEEDS_GRANT + "%n", NEEDS_LEASE)
@@ -25,7 +26,7 @@ class Plan:
         early: dict[str, str | None],
     ) -> None:
         self.outputs = outputs  # name -> the lines for the [Unit] section of its drop-in
-        self.services = services  # name -> the lines for the [Service] section
+        self.services = services  # name -> the lines for the [Service] section, and any further sections
         self.units = units  # the lines of synod-units
         self.parts = parts  # the lines of synod-parts
         self.early = early  # see detach_storage()
@@ -48,6 +49,7 @@ def plan(tree: Tree, tagged: dict[str, str], broken: tuple[str, ...] = ()) -> Pl
             tree.problem(tagged.get(unit, "(template or prefix)"), 0, unit, reason)
             continue
         annotated[unit] = annotation
+    sections = annotate_addresses(tree, annotated)
     remote = frozenset(unit for unit, known in annotated.items() if known.is_kept_off(tree.node))
     for unit, annotation in annotated.items():
         if len(unit) > NAME_LENGTH_MAX:
@@ -67,7 +69,7 @@ def plan(tree: Tree, tagged: dict[str, str], broken: tuple[str, ...] = ()) -> Pl
     units = {unit: annotation for unit, annotation in annotated.items() if not annotation.namer.is_prefix}
     implied = gate_triggers(tree, annotated, units, outputs) if units else []
     services = {
-        unit: known.service(known.namer.name, known.conditions(known.namer.name))
+        unit: known.service(known.namer.name, known.conditions(known.namer.name)) + sections.get(unit, [])
         for unit, known in annotated.items()
         if unit.endswith(".service")
     }
@@ -79,6 +81,21 @@ def plan(tree: Tree, tagged: dict[str, str], broken: tuple[str, ...] = ()) -> Pl
     parts.gate(outputs, services)
     early = detach_storage(tree, units, parts, outputs, services)
     return Plan(outputs, services, [*units, *sorted(implied)], parts.table(), early)
+
+
+def annotate_addresses(tree: Tree, annotated: dict[str, Annotation]) -> Lines:
+    """Add the units of Address= to ``annotated``, and return the sections that their owners give them.
+
+    Of two owners the first counts. The agent reports both, and starts neither.
+    """
+    sections: Lines = {}
+    for owner in [known.owner for known in annotated.values() if known.owner]:
+        for unit, (_, path, _) in owner.addresses.items():
+            if unit not in sections and not tree.is_masked(unit):
+                sections[unit] = owner.sections(unit, tree.host_name, tree.machine_id)
+                text = "\n".join(sections[unit]).encode("utf-8", "surrogateescape")
+                annotated[unit] = Annotation(unit, tree, more=parse(text, path))
+    return sections
 
 
 def pass_reloads_on(annotated: dict[str, Annotation], outputs: Lines) -> None:

@@ -14,6 +14,7 @@ from synod.base.usec import Usec, format_span
 from synod.engine.context.view import NodeView
 from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import NodeState
+from synod.model.node_checks import needs_check
 from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
 from synod.planner.units.constraints import obstacles, refusal, required_partners
@@ -75,9 +76,9 @@ class Eligibility:
         return is_leaving or plan(state, [row.unit]) is not None
 
     def awaits_score(self, row: Row) -> bool:
-        """Whether only Where= keeps a colocated unit off a node, and tests a score, as for a promotion."""
+        """Whether only Where= keeps a unit off a node, and tests a check or the score for a promotion."""
         state, spec = self._view.state, row.spec
-        if spec is None or not spec.colocate_with or not spec.needs_score:
+        if spec is None or not ((spec.colocate_with and spec.needs_score) or needs_check(spec, state.edges)):
             return False
         placed = self.placed_around(row.unit)
         return any(

@@ -359,11 +359,22 @@ class StartCheck:
             )
             return is_stuck or self._is_unsatisfiable(name, (*visited, unit))
 
-        if any(is_unavailable(name) for name in spec.needed if not self._has_completed(name, spec)):
+        if any(is_unavailable(name) for name in self._open_needs(spec)):
             return True
         if self._missing_requisite(spec) is not None or self._lacks_local_provider(unit, spec):
             return True
         return bool(spec.requires_any) and all(map(is_unavailable, spec.requires_any))
+
+    def _open_needs(self, spec: UnitSpec) -> list[UnitName]:
+        """List the needed units that have not completed.
+
+        One that follows the unit, as its Address= does, has no node before the unit has one. Until then only
+        the unit's own placement can be in the way.
+        """
+        is_unplaced = spec.is_exclusive and not self._view.row(spec.unit).grants
+        followers = self._view.state.edges.followed_by.get(spec.unit, ()) if is_unplaced else ()
+        later = [name for name in followers if not stands_in_the_way(self._view.state, name)]
+        return [name for name in spec.needed if name not in later and not self._has_completed(name, spec)]
 
     def _lacks_local_provider(self, unit: UnitName, spec: UnitSpec) -> bool:
         """Whether a unit that will not be moved lacks a provider that will get no further instance."""
@@ -468,9 +479,7 @@ class StartCheck:
     def _providers(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
         spec = self._view.spec(unit)
         waiting: CheckResult | None = None
-        for name in spec.needed if spec is not None else ():
-            if spec is not None and self._has_completed(name, spec):
-                continue
+        for name in self._open_needs(spec) if spec is not None else ():
             result = self._evaluate_provider(name, path)
             if result.outlook is Outlook.UNSATISFIABLE:
                 return CheckResult(

@@ -8,6 +8,7 @@ from synod.base.ids import NodeName
 from synod.engine.context.view import NodeView
 from synod.model.attributes import FENCE_LOST, value_of
 from synod.model.commands import NodeState
+from synod.model.node_checks import needs_check
 from synod.model.rows import NodeRow, Row
 from synod.model.state import ClusterState
 from synod.model.tickets import rows_of
@@ -77,7 +78,8 @@ def _holds_back(state: ClusterState, name: NodeName) -> bool:
 def _only_waits_for(state: ClusterState, row: Row, name: NodeName) -> bool:
     """Whether a unit is to keep running on a node, and would wait for that node if it were fenced.
 
-    A role does not count, because another node may become eligible only after the loss.
+    A role does not count, because another node may become eligible only after the loss. Nor does a
+    condition on a check of the nodes.
     """
     spec = row.spec
     if spec is None or spec.needs_score or name not in row.staying_on or name in row.start_locks:
@@ -87,4 +89,5 @@ def _only_waits_for(state: ClusterState, row: Row, name: NodeName) -> bool:
     if is_stopping or not is_meant_to_run(state.rows, row):
         return False
     group = (row, *filter(None, map(state.rows.get, spec.colocate_with)))
-    return any(set(eligible_nodes(one, state.nodes, state.specs)) <= {name} for one in group)
+    settled = (one for one in group if one.spec is None or not needs_check(one.spec, state.edges))
+    return any(set(eligible_nodes(one, state.nodes, state.specs)) <= {name} for one in settled)

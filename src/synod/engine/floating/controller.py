@@ -20,6 +20,7 @@ from synod.engine.floating.election import Election
 from synod.engine.floating.members import Fitness, Members
 from synod.engine.protocol.claims import CLAIM_TRANSITIONS, Claim, ClaimInput
 from synod.engine.protocol.messages import Offer
+from synod.engine.units.node_checks import NodeChecks
 from synod.model.commands import Desired, NodeState
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import is_address
@@ -54,7 +55,11 @@ class _Group:
     has_booted_alone: bool = False
     boots: dict[NodeName, str] = field(default_factory=dict)
     returned: dict[NodeName, None] = field(default_factory=dict)
-    """The nodes that have been off or drained since this node's claim, for Failback=."""
+    """The nodes that have been off or drained since this node's claim, or rated anew, for Failback=."""
+    ratings: dict[NodeName, tuple[int, ...]] = field(default_factory=dict)
+    """If the group tests a NodeCheck=: this node's score, and each node's score and missing units."""
+    better_since: dict[NodeName, Usec] = field(default_factory=dict)
+    """The nodes to which the group would fail back, but for FailbackDelaySec=."""
     doubted: dict[NodeName, None] = field(default_factory=dict)
     """The nodes that may have announced the group's addresses since this node did."""
 
@@ -63,11 +68,17 @@ class FloatingUnits:
     """The floating groups, as this node takes part in them."""
 
     def __init__(
-        self, view: NodeView, contacts: Contacts, members: Members, is_quorate: Callable[[], bool]
+        self,
+        view: NodeView,
+        contacts: Contacts,
+        members: Members,
+        checks: NodeChecks,
+        is_quorate: Callable[[], bool],
     ) -> None:
         self._view = view
         self.contacts: Final = contacts
         self._members = members
+        self._checks = checks
         self._is_quorate = is_quorate
         self._specs: dict[UnitName, UnitSpec] = {}
         self._groups: list[_Group] = []
@@ -233,23 +244,29 @@ class FloatingUnits:
         is_able = any(fitness[unit] is not Fitness.UNFIT for unit in wanted)
         is_fit = is_open and (is_able or (is_holding and (is_running or (is_kept and bool(wanted)))))
         influential = (unit for unit in wanted if group.specs[unit].has_influence)
+        # A node that is about to pass its checks counts as if it had, so that the others wait for it.
+        awaited = [one for one in self._checks.awaited if self._tests(group, [one])]
         return Offer(
             units=tuple(group.specs),
             revision=group.revision if group.newest is None else group.newest.revision,
             stopped=tuple(unit for unit in group.specs if unit not in wanted),
             claim=group.claim,
             is_fit=is_fit,
-            is_ready=is_fit and is_informed and Fitness.PREPARING not in fitness.values(),
+            is_ready=is_fit and is_informed and Fitness.PREPARING not in fitness.values() and not awaited,
             is_running=is_holding and is_running,
             missing=sum(
                 fitness[one] is Fitness.UNFIT or self._members.is_ruled_out(one) for one in influential
             ),
             is_pinned=floating.pin(view.state, group.specs) == view.me,
-            score=floating.score(group.specs.values(), node),
+            score=floating.score(group.specs.values(), self._checks.here(awaited)),
             was_cut_off=is_holding and view.now < group.cut_off_until,
             is_substitute=is_holding and view.now < group.substitute_until,
             has_booted_alone=is_holding and view.now < group.substitute_until and group.has_booted_alone,
         )
+
+    def _tests(self, group: _Group, attributes: Iterable[str]) -> bool:
+        tested_by = self._view.state.edges.tested_by
+        return any(unit in group.specs for name in attributes for unit in tested_by.get(name, ()))
 
     def _may_bid(self, group: _Group, election: Election, *, is_wanted: bool) -> bool:
         view = self._view
@@ -278,6 +295,11 @@ class FloatingUnits:
             elif election.is_unopposed and is_answered:
                 self._change(group, ClaimInput.UNOPPOSED)
                 group.boots, group.returned, group.doubted, group.cut_off_until = {}, {}, {}, 0
+                # Only a move is a reason to stay on a node that the checks rate lower.
+                group.ratings = (
+                    {} if election.own.is_pinned else dict.fromkeys((*election.others, *absent), ())
+                )
+                group.better_since = {}
                 group.substitute_until = _LASTING if absent else 0
                 group.has_booted_alone = not any(map(self.contacts.boot_of, absent))
         elif group.claim is Claim.HOLDING and (reason := self._reason_to_release(group, election)):
@@ -306,10 +328,28 @@ class FloatingUnits:
         if election.holders:
             survivor = election.surviving_holder(fails_back=bool(failing_back))
             return "" if survivor == view.me else f"it also runs on {survivor}"
-        returned = group.returned if failing_back else ()
-        return election.reason_to_move(
-            returned, min(failing_back, default=0), is_paused=view.state.is_paused
-        )
+        stickiness = min(failing_back, default=0)
+        returned = self._failback_targets(group, election, stickiness) if failing_back else []
+        return election.reason_to_move(returned, stickiness, is_paused=view.state.is_paused)
+
+    def _failback_targets(self, group: _Group, election: Election, stickiness: int) -> list[NodeName]:
+        """List the nodes that have returned or were rated anew, and have been better for long enough."""
+        now, own = self._view.now, election.own
+        for name, offer in (
+            election.others.items() if self._tests(group, self._view.state.edges.checked_by) else ()
+        ):
+            rating = own.score, offer.score, offer.missing
+            if group.ratings.setdefault(name, rating) != rating:
+                group.returned[name] = None
+        group.better_since = {
+            name: group.better_since.get(name, now)
+            for name, offer in election.others.items()
+            if name in group.returned and offer.is_ready and offer.score > own.score + stickiness
+        }
+        delay_usec = max(spec.failback_delay_usec for spec in group.specs.values())
+        for since in group.better_since.values():
+            self._wake_at(since + delay_usec)
+        return [name for name, since in group.better_since.items() if since + delay_usec <= now]
 
     def _follow_peers(
         self, group: _Group, others: dict[NodeName, Offer], waits: dict[NodeName, Usec]

@@ -18,6 +18,7 @@ from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.events import JobDone
 from synod.engine.units.gates import Gates
 from synod.engine.units.instance_recovery import InstanceRecovery
+from synod.engine.units.node_checks import NodeChecks
 from synod.model.commands import Desired
 from synod.model.rows import Grant
 from synod.model.spec import UnitSpec
@@ -45,6 +46,7 @@ class Members:
         readiness: Readiness,
         start_check: StartCheck,
         recovery: InstanceRecovery,
+        checks: NodeChecks,
         is_deferred: Callable[[UnitName], bool],
     ) -> None:
         """``is_deferred`` tells whether an administrator may have stopped a unit, unknown to the log."""
@@ -54,6 +56,7 @@ class Members:
         self._readiness = readiness
         self._start_check = start_check
         self._recovery: Final = recovery
+        self._checks = checks
         self._is_deferred = is_deferred
         self._attempted: dict[UnitName, int] = {}
         """The units that have run under the present claim, each with its revision then."""
@@ -68,22 +71,29 @@ class Members:
         """Rate the units of a group, which ``specs`` lists with the providers first."""
         found: dict[UnitName, Fitness] = {}
         for unit, spec in specs.items():
-            own = Fitness.READY if unit in wanted and self._may_run(unit) else Fitness.UNFIT
-            providers = (
-                found.get(name, Fitness.READY) if name in specs else self._provider(name, spec)
-                for name in (*spec.needed, *spec.colocate_with)
-            )
-            found[unit] = min((own, *providers))
+            own = Fitness.READY if unit in wanted and self._may_run(spec) else Fitness.UNFIT
+            named = (*spec.needed, *spec.colocate_with)
+            found[unit] = min((own, *(self._provider(name, spec) for name in named if name not in specs)))
+        before = None
+        while found != before:  # a unit may follow one that starts after it
+            before = dict(found)
+            for unit, spec in specs.items():
+                named = (unit, *spec.needed, *spec.colocate_with)
+                found[unit] = min(found[name] for name in named if name in specs)
         return found
 
-    def _may_run(self, unit: UnitName) -> bool:
-        view, own = self._view, self._view.specs.get(unit)
-        if self.is_alive(unit):
-            return True  # as for any unit, a new annotation or attribute stops no instance
+    def _may_run(self, spec: UnitSpec) -> bool:
+        view, unit, own = self._view, spec.unit, self._view.specs.get(spec.unit)
+        if self.is_alive(unit):  # as for any unit, a new annotation or another attribute stops no instance
+            return not self._fails_check(spec)
         has_files = own is not None and own.is_floating and unit not in view.errors
         if not has_files or view.has_outdated_files or view.observed(unit).load == "masked":
             return False
-        return not (self._recovery.is_pausing(unit) or obstacle(view.state, view.row(unit), view.me))
+        here = self._checks.here(self._checks.awaited)
+        return not (self._recovery.is_pausing(unit) or obstacle(view.state, view.row(unit), here))
+
+    def _fails_check(self, spec: UnitSpec) -> bool:
+        return bool(self._checks.rules_out(spec)) and not self._view.row(spec.unit).is_left_alone
 
     def _provider(self, name: UnitName, spec: UnitSpec) -> Fitness:
         view = self._view
@@ -147,9 +157,16 @@ class Members:
     ) -> None:
         """Start the units of a group that this node holds, and stop those that must not run."""
         unwanted: dict[UnitName, None] = {}
-        for unit, spec in specs.items():
-            if unit not in wanted or self._has_lost_provider(spec, specs, unwanted):
-                unwanted[unit] = None
+        count = -1
+        while len(unwanted) != count:  # a unit may follow one that starts after it
+            count = len(unwanted)
+            for unit, spec in specs.items():
+                if (
+                    unit not in wanted
+                    or self._fails_check(spec)
+                    or self._has_lost_provider(spec, specs, unwanted)
+                ):
+                    unwanted[unit] = None
         self.stop(specs, unwanted)
         for unit, spec in specs.items():
             if unit not in unwanted:

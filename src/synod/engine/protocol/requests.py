@@ -71,6 +71,14 @@ class HealthCheckPassed:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NodeChecked:
+    """From synod-health@: the result of a NodeCheck=, after as many runs in a row as the unit demands."""
+
+    unit: UnitName
+    has_passed: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NoteCheckError:
     """From synod-health@: why the unit's check cannot be executed. ``error`` is empty if it can."""
 
@@ -403,4 +411,5 @@ Request = (
     | SiteRequest
     | NoteCheckError
     | HealthCheckPassed
+    | NodeChecked
 )

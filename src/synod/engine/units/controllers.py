@@ -89,7 +89,7 @@ class Controllers:
             if unit in self.exclusive.granted():
                 self.exclusive.stop_for_lease(unit)
             else:
-                self.per_node.stop_for_ticket(unit)
+                self.per_node.stop_until_allowed(unit)
 
     def _runs_again(self, unit: UnitName) -> bool:
         """Whether a unit that was stopped with its provider is running again, however it was started."""

@@ -29,6 +29,7 @@ from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
+from synod.model.node_checks import failed_check
 from synod.model.rows import WAITING_LEVEL, Grant, barred
 from synod.model.saved_state import SavedPerNodeRun
 from synod.model.unit_state import UP_STATES, LocalUnit, hold_of
@@ -168,6 +169,8 @@ class PerNodeController:
             is_intended = is_lacking or (is_stopped and self._started_by_hand.get(unit) != row.revision)
             self._carry_out(unit, handled, is_stopped=is_intended or must_stop, may_start=may_start)
             self._propagate_stop(unit, seen)
+            if not (is_stopped or row.is_left_alone) and self._fails_node_check(unit):
+                self.stop_until_allowed(unit)
             is_pending = unit in self.pending or unit in self._late_starts  # then it was skipped at its gate
             is_undone = (seen.was_skipped and is_pending) or (seen.is_gone and self.recovery.covers(unit))
             self.oneshot_results.reconcile(unit, is_handled=self.is_handled(unit) and not is_undone)
@@ -203,6 +206,13 @@ class PerNodeController:
         spec, here = self._view.spec(unit), self._view.state.nodes.get(self._view.me)
         is_allowed = spec is not None and here is not None and not (spec.is_floating or barred(spec, here))
         return is_allowed and self._view.may_act_on(unit)
+
+    def _fails_node_check(self, unit: UnitName) -> bool:
+        view, spec = self._view, self._view.spec(unit)
+        checked = view.state.edges.checked_by
+        return bool(
+            checked and spec and view.is_current and failed_check(spec, view.state.nodes[view.me], checked)
+        )
 
     def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
         """Open or close a gate. The gate of a unit with Conflicts= opens for one run at a time."""
@@ -320,8 +330,8 @@ class PerNodeController:
         if is_requested:
             self._requested_stops[unit] = None
 
-    def stop_for_ticket(self, unit: UnitName) -> None:
-        """Stop an instance that has no grant. A per-node instance starts again under a new ticket lease."""
+    def stop_until_allowed(self, unit: UnitName) -> None:
+        """Stop an instance that has no grant, for a ticket or a check. A per-node one starts again later."""
         view, seen = self._view, self._view.observed(unit)
         self._gates.close(unit)
         is_stopping = seen.job == "stop" or view.jobs.is_being_stopped(unit) or view.is_shutting_down

@@ -42,7 +42,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import PIECE_UNITS, first_piece
 from synod.model.state import FENCE_PROOF_LEVEL, Change
-from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES, is_mount
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES, is_address, is_mount
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """Observations within this span are committed together, because few decisions depend on them."""
@@ -237,6 +237,10 @@ class Reporter:
             view.outbox.enqueue(filter(is_mount, view.specs))  # their disks may be reported now
         nodes = change.nodes if change.is_about_nodes else ()
         is_borrowed = view.errors and (nodes or any(unit in view.errors for unit in change.units))
+        if isinstance(command, ReportSpecs) or nodes:
+            is_borrowed = is_borrowed or any(
+                map(self._lacking_owners, view.specs if nodes else change.units)
+            )
         # An instance may get a new row before the host has dropped the annotation of the removed one.
         is_missing = isinstance(command, ReportSpecs) and any(
             unit in view.specs and view.me not in view.row(unit).reports for unit in change.units
@@ -288,15 +292,28 @@ class Reporter:
         """Return this node's annotation, or that of the others if an error keeps the unit from running here.
 
         Files with an error may lack a whole drop-in. Their annotation must not delay the adoption of the
-        right one, or lower Instances= for the other nodes.
+        right one, or lower Instances= for the other nodes. The same holds for an address of which this node
+        has only the template, because it lacks the unit with Address=.
         """
-        view, own = self._view, self._view.specs[unit]
-        if unit not in view.errors or self._is_running(unit) or view.grant(unit) is not None:
+        view, own, owners = self._view, self._view.specs[unit], self._lacking_owners(unit)
+        if not (owners or unit in view.errors) or self._is_running(unit) or view.grant(unit) is not None:
             return own
         row = view.row(unit)
-        others = (view.state.nodes[name] for name in sorted(row.offered_by) if name != view.me)
-        sound = [node.name for node in others if node.is_worker and node.state is NodeState.ONLINE]
-        return view.state.specs.get(row.reports[sound[0]]) if sound else own
+        others = [view.state.nodes[name] for name in sorted(row.offered_by) if name != view.me]
+        if owners:
+            others = [node for node in others if any(node.name in view.row(one).reports for one in owners)]
+        sound = [node for node in others if node.is_worker and node.state is NodeState.ONLINE]
+        if owners:  # while their nodes are away, the address must not become free to run without them
+            sound += [node for node in others if node.is_worker]
+        return view.state.specs.get(row.reports[sound[0].name]) if sound else own
+
+    def _lacking_owners(self, unit: UnitName) -> list[UnitName]:
+        """List the units that this node lacks, and that an address follows only on other nodes."""
+        view, own = self._view, self._view.specs.get(unit)
+        if own is None or not is_address(unit) or own.colocate_with:
+            return []
+        reported = map(view.state.specs.get, view.row(unit).reports.groups)
+        return [name for one in reported for name in one.colocate_with if name not in view.specs]
 
     def _next_report(self, units: list[UnitName]) -> ReportSpecs:
         """Return the entry that reports these units, or the first piece of them if many need their spec."""

@@ -75,14 +75,15 @@ def participants(state: ClusterState, units: Iterable[UnitName]) -> list[NodeNam
             if name in found or row.spec is None or not state.nodes[name].is_worker:
                 continue
             is_running = row.observed.get(name, adoption.UNHEARD) not in (*DOWN_STATES, adoption.UNHEARD)
-            if is_running or not barred(row.spec, state.nodes[name]):
+            # Without a quorum, the log may lack the result of a check.
+            if is_running or not barred(row.spec, state.nodes[name], state.edges.checked_by):
                 found[name] = None
     return list(found)
 
 
-def obstacle(state: ClusterState, row: Row, name: NodeName) -> str:
+def obstacle(state: ClusterState, row: Row, node: NodeRow) -> str:
     """Return why the annotations keep a floating unit from starting on a node, or ""."""
-    spec, node = row.spec, state.nodes[name]
+    spec, name = row.spec, node.name
     if spec is None or name not in row.reports:
         return "the unit is missing on the node, or has no [X-Synod] section there"
     if not state.specs.get(row.reports[name]).is_floating:
@@ -98,7 +99,7 @@ def refusal(state: ClusterState, units: Iterable[UnitName], name: NodeName) -> s
     if not node.may_be_granted:
         return "the node is drained" if node.is_drained else f"the node is {node.state_text}"
     for row in map(state.rows.__getitem__, units):
-        if text := obstacle(state, row, name):
+        if text := obstacle(state, row, node):
             return text
         for other in filter(None, map(state.rows.get, _followed(state, row.unit))):
             is_up = other.observed.get(name) in UP_STATES or other.is_done_on(name)
@@ -125,7 +126,7 @@ def expected_node(state: ClusterState, unit: UnitName) -> NodeName | None:
     nodes = [
         name
         for name, node in state.nodes.items()
-        if node.may_be_granted and not any(obstacle(state, row, name) for row in rows if row.is_wanted)
+        if node.may_be_granted and not any(obstacle(state, row, node) for row in rows if row.is_wanted)
     ]
 
     def rank(name: NodeName) -> tuple[bool, bool, int, bytes]:

@@ -5,12 +5,13 @@ A running unit stays on its node, even if another node has a better score. The p
 
 - for a move, or for a drain unless a role waits for its standby (see roles.py);
 - because a ticket that the unit needs was revoked;
+- because a check of its node rules it out (model/node_checks.py);
 - to make room for a unit that has no other node;
 - for ColocateWith=. A follower leaves a node with the unit that it names, even if it has no other node. The
   named unit moves if it would keep a follower on a node where it may not run or has failed too often, or
   apart from another unit that the follower names (see groups.py);
-- with Failback=yes, to a node where its group scores higher, once after a node has returned, unless a unit
-  would stay down as a result (see move_check.py).
+- with Failback=yes, to a node where its group scores higher, once after a node has returned or a check has
+  changed, unless a unit would stay down as a result (see move_check.py).
 
 With Manage=no, only a move revokes a grant, be it of the unit or of a unit that it follows. The same holds
 for a unit that is frozen for lack of a ticket. With MoveMode=start-first, a drain, a move or a failback
@@ -34,6 +35,7 @@ from itertools import count, filterfalse, islice
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.commands import Desired, NewGrant, Plan, Revocation, SetDesired
+from synod.model.node_checks import failed_check
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -278,6 +280,8 @@ class _Draft:
             return f"it needs {lack(row, self._state.tickets)}"
         if node is not None and node.is_drained and awaited_standby(self._state, row, node) is None:
             return "the node is drained"
+        if row.spec and node and (text := failed_check(row.spec, node, self._state.edges.checked_by)):
+            return text
         return f"moved to {row.pin}" if row.is_due and row.pin not in (None, grant.node) else ""
 
     def _fail_back(self, row: Row, spec: UnitSpec) -> None:

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A simulated machine: its power, PID 1, /run/synod, the disk, and the starts and stops of its agent."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from copy import copy
 from dataclasses import replace
+from functools import partial
 from typing import Final, Protocol
 
 from synod.base.ids import NodeName, UnitName
@@ -14,7 +15,7 @@ from synod.engine.context.budget import UNITS_MAX
 from synod.engine.fencing.lease import HANG_USEC_MAX, LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
-from synod.engine.protocol.requests import MountBusy
+from synod.engine.protocol.requests import MountBusy, NodeChecked
 from synod.log.protocol.effects import Ask, CancelRequests
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
@@ -47,6 +48,8 @@ AGENT_STOP_USEC: Final = 20 * USEC_PER_SEC
 """TimeoutStopSec= of the agent."""
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
 """The longest delay of an update from PID 1 to the agent, on a machine that is not busy."""
+CHECK_START_USEC: Final = 100 * USEC_PER_MSEC
+"""From the start of a unit to the first result of its NodeCheck=."""
 BOOT_TIMEOUT_USEC: Final = 5 * USEC_PER_SEC
 """How long a waiter tries to reach the agent while the machine boots (docs/safety.md, 4.3)."""
 LOOK_USEC: Final = 1 * USEC_PER_SEC
@@ -98,6 +101,10 @@ class Machine:
         self.behaviours: dict[UnitName, Behaviour] = {}
         self.disks: dict[UnitName, events.DiskSeen] = {}
         """What synod-disks.service sees. A mount that is not listed has no block device."""
+        self.failing_checks: dict[UnitName, None] = {}
+        """The units with NodeCheck= whose command fails on this machine."""
+        self._checking: dict[UnitName, object] = {}
+        """For each such unit that is active, what identifies its present run."""
         self.enabled: list[UnitName] = []
         self.run: dict[str, int] = {}
         self.news_usec = NEWS_USEC
@@ -186,6 +193,7 @@ class Machine:
         self.boots += 1
         self._agents = 0
         self.run.clear()
+        self._checking.clear()
         self.bus_error = None
         self.services, self.watchdog = self._new_services(), self._new_watchdog()
         self.ticket_watchdog = self._new_watchdog()
@@ -348,6 +356,7 @@ class Machine:
         node.resume_locks(self.locks.records)
         self.agent = Agent(self, node, self.clock, self.rng, self._network)
         self.agent.start()
+        self._begin_checks(self.specs)
         if self.is_going_down and self.agent is not None:
             self.agent.step(events.ShutdownBegun())
 
@@ -417,6 +426,32 @@ class Machine:
         self.services.reload()
         if self.agent is not None:
             self.agent.load_specs()
+        self._begin_checks(self.specs)
+
+    def _begin_checks(self, units: Iterable[UnitName]) -> None:
+        """Run the NodeCheck= of those units that are active, as synod-monitor.service does."""
+        for unit in units:
+            if unit in self.specs and self.specs[unit].node_check and unit not in self._checking:
+                run = self._checking[unit] = object()
+                self.clock.after(CHECK_START_USEC, partial(self._check, unit, run, 0))
+
+    def _check(self, unit: UnitName, run: object, streak: int) -> None:
+        """Run a check once. ``streak`` counts the successes in a row, or if it is negative the failures."""
+        spec = self.specs.get(unit)
+        if self._checking.get(unit) is not run:
+            return
+        if not (
+            self.is_on and spec and spec.node_check and spec.health_check and self.services.show(unit).is_up
+        ):
+            del self._checking[unit]
+            return
+        streak = min(streak, 0) - 1 if unit in self.failing_checks else max(streak, 0) + 1
+        if self.agent is None:
+            streak = 0
+        elif streak >= spec.health_rise or -streak >= spec.health_threshold:
+            self.agent.ask(NodeChecked(unit=unit, has_passed=streak > 0), lambda _, __: None)
+        if spec.has_checks_on:
+            self.clock.after(spec.health_interval_usec, partial(self._check, unit, run, streak))
 
     def set_disk(self, seen: events.DiskSeen) -> None:
         """Change the device of a mount, or the result of its I/O check."""
@@ -556,6 +591,9 @@ class Machine:
     def moved(self, unit: UnitName, old: str, new: str) -> None:
         """Forward a change of ActiveState to the observers."""
         self._watch.moved(self, unit, old, new)
+        if new == "active":
+            self._checking.pop(unit, None)
+            self._begin_checks([unit])
 
     def populated(self, unit: UnitName, *, is_populated: bool) -> None:
         """Notify the observers that a unit's first process has started or its last process has ended."""

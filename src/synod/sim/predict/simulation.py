@@ -22,7 +22,7 @@ from synod.log.protocol.stored import Stored
 from synod.log.protocol.two_node import PAIR
 from synod.log.raft.machine import Raft
 from synod.model.applications import Applications
-from synod.model.attributes import SITE
+from synod.model.attributes import FAILED, SITE
 from synod.model.commands import NodeState
 from synod.model.files.store import FileStore
 from synod.model.rows import Row
@@ -152,7 +152,9 @@ class Simulation:
         specs = model.state.specs
         machine.files.load({row.unit: specs.get(row.reports[name]) for row in rows if name in row.reports})
         machine.files.errors = {row.unit: row.errors[name] for row in rows if name in row.errors}
-        for unit in machine.specs:
+        for unit, spec in machine.specs.items():
+            if spec.node_check and node.attribute(spec.node_check) == FAILED:
+                machine.failing_checks[unit] = None
             machine.behaviours[unit] = Behaviour(
                 start_usec=model.start_usec.get(unit, JOB_USEC),
                 stop_usec=model.stop_usec.get(unit, JOB_USEC),

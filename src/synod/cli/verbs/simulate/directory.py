@@ -85,6 +85,9 @@ def read_directory(
     model = replace(new_cluster(rows.values(), specs), timing=settings.timing(), oneshots=oneshots)
     assumptions = {
         "The tickets that units need are granted.": bool(model.state.tickets),
+        "Checks of nodes pass, unless --attribute sets them to 0.": any(
+            spec.node_check and spec.health_check for spec in specs
+        ),
         "The log is embedded, although synod.conf selects etcd.": settings.log == ETCD,
         "No fence device is auxiliary; synodctl verify checks that.": bool(fenced),
     }

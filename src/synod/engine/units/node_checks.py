@@ -1,0 +1,154 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Keeps the results of this node's checks (NodeCheck=), and writes each change to the log as an attribute.
+
+The monitor counts the successes and failures, and repeats its result after every run. So nothing is saved
+for the next agent, which goes by the log until it has a result. model/node_checks.py has the consequences.
+
+Floating units use the results directly, because their election needs no quorum.
+"""
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.messages import PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.requests import NodeChecked
+from synod.model.attributes import FAILED, PASSED
+from synod.model.commands import Change, SetAttribute
+from synod.model.node_checks import failed_check
+from synod.model.rows import NodeRow, boot_of
+from synod.model.spec import UnitSpec
+
+FIRST_RESULT_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""How long an election waits for the first result of a check that has just been started."""
+
+
+class NodeChecks:
+    """The results of the units that have NodeCheck= and HealthCheck= on this node."""
+
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
+        self._proposals = proposals
+        self._indexed: Mapping[UnitName, UnitSpec] | None = None
+        self._attributes: dict[UnitName, str] = {}
+        """The attribute of each of those units, by the local annotations ``_indexed``."""
+        self._results: dict[UnitName, bool] = {}
+        self._values: dict[str, str] = {}
+        """What the log is to have. "" removes an attribute whose check no longer exists."""
+        self._awaited_until: dict[UnitName, Usec] = {}
+        """For the units that are meant to run and have no result yet."""
+        self._proposed: dict[str, None] = {}
+        self._refused: dict[str, str] = {}
+        """The values that the log has refused, because the node has too many attributes."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When a first result is no longer awaited."""
+        return min((at for at in self._awaited_until.values() if at > self._view.now), default=None)
+
+    def handle(self, request: NodeChecked) -> None:
+        """Take a result from the monitor, unless its unit has gone down since."""
+        self._index()
+        if request.unit in self._attributes and self._view.observed(request.unit).is_up:
+            self._record(request.unit, has_passed=request.has_passed)
+
+    def reconcile(self) -> None:
+        """Fail the checks whose units have gone down, and propose the values that the log lacks."""
+        view = self._view
+        if view.is_shutting_down or not (view.are_units_read and view.me in view.state.nodes):
+            return  # a shutdown stops the checks, and must leave the other units to OnNodeShutdown=
+        self._index()
+        for unit, name in self._attributes.items():
+            seen = view.observed(unit)
+            has_run = unit in self._results or (view.is_current and self._logged().get(name) == PASSED)
+            is_shared = unit not in self._results and name in self._values
+            if has_run and not (seen.is_up or seen.is_unclear or is_shared):
+                self._record(unit, has_passed=False)
+            if unit in self._results or not (seen.is_up or view.row(unit).is_wanted):
+                self._awaited_until.pop(unit, None)
+            else:
+                self._awaited_until.setdefault(unit, Usec(view.now + FIRST_RESULT_USEC))
+        for name, value in list(self._values.items()) if view.is_current else ():
+            if name in self._proposed or self._refused.get(name) == value:
+                continue
+            if self._logged().get(name, "") != value:
+                self._propose(SetAttribute(node=view.me, name=name, value=value, boot=view.boot))
+            elif not value:
+                del self._values[name]
+
+    def _index(self) -> None:
+        specs = self._view.specs
+        if specs is self._indexed:
+            return
+        self._indexed, old = specs, self._attributes
+        checks = (one for one in specs.values() if one.node_check and one.health_check)
+        self._attributes = {one.unit: one.node_check for one in checks}
+        for unit, name in old.items():
+            if self._attributes.get(unit) != name:
+                self._results.pop(unit, None)
+                self._awaited_until.pop(unit, None)
+                self._combine(name)
+
+    def _record(self, unit: UnitName, *, has_passed: bool) -> None:
+        if self._results.get(unit) == has_passed:
+            return
+        self._results[unit], name = has_passed, self._attributes[unit]
+        before = self._values.get(name, self._logged().get(name))
+        if self._combine(name) != before:
+            text = f"This node {'passes' if has_passed else 'fails'} the check '{unit}'"
+            priority = PRIORITY_WARNING if before == PASSED else PRIORITY_NOTICE
+            self._view.outbox.report(
+                MessageId.NODE_CHECKED, priority, f"{text}, so {name}={self._values[name]}.", unit
+            )
+
+    def _combine(self, name: str) -> str:
+        """Update an attribute's value. If several units name it, each that has a result must have passed."""
+        results = [result for unit, result in self._results.items() if self._attributes.get(unit) == name]
+        value = "" if not results else PASSED if all(results) else FAILED
+        self._values[name] = value
+        return value
+
+    def _logged(self) -> Mapping[str, str]:
+        """Return the runtime attributes that the log has for this boot."""
+        row = self._view.state.nodes.get(self._view.me)
+        return {} if row is None else row.runtime_attributes.get(boot_of(self._view.boot), {})
+
+    def _propose(self, command: SetAttribute) -> None:
+        def settled(change: Change | None) -> None:
+            del self._proposed[command.name]
+            self._refused.pop(command.name, None)
+            if change is not None and change.refusal:
+                self._refused[command.name] = command.value
+                text = f"Cannot record the result of a check: {change.refusal}."
+                self._view.outbox.report(MessageId.NODE_CHECKED, PRIORITY_WARNING, text)
+
+        self._proposed[command.name] = None
+        self._proposals.put(command, settled)
+
+    # For floating units
+
+    @property
+    def awaited(self) -> list[str]:
+        """The attributes whose first value is about to come."""
+        units = (unit for unit, at in self._awaited_until.items() if at > self._view.now)
+        return [name for name in map(self._attributes.__getitem__, units) if name not in self._logged()]
+
+    def here(self, assumed: Collection[str] = ()) -> NodeRow:
+        """Return this node's row with the latest results, and with the ``assumed`` checks as passed."""
+        node, checked = self._view.state.nodes[self._view.me], self._view.state.edges.checked_by
+        if not checked:
+            return node
+        others = {name: value for name, value in node.boot_attributes.items() if name not in checked}
+        results = {**self._logged(), **dict.fromkeys(assumed, PASSED), **self._values}
+        values = others | {name: value for name, value in results.items() if value and name in checked}
+        return replace(node, runtime_attributes={boot_of(node.boot): values})
+
+    def rules_out(self, spec: UnitSpec) -> str:
+        """Return the result by which a running unit must leave, or "". Only a current log counts."""
+        checked = self._view.state.edges.checked_by
+        known = checked if self._view.is_current else [name for name in self._values if name in checked]
+        return failed_check(spec, self.here(), known) if known else ""

@@ -1,0 +1,193 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Address=: unit files are read as on a node, and their units then run in the simulator."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from simtest.world import CheckedWorld
+from synod.base.ids import NodeName
+from synod.cli.verbs.simulate.directory import read_directory
+from synod.engine.protocol.requests import HealthCheckFailed, MoveTo, StartUnits, StopUnits
+from synod.model.spec import UnitSpec
+from tests.scenarios.helpers import (
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    node_of,
+    row,
+    state,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
+
+V4, V6 = "synod-address@192.0.2.10-24", "synod-address@2001:db8::10-64"
+SINGLE = {"exclusive": "", "floating": "AllowOverlap=yes"}
+both_kinds = pytest.mark.parametrize("keys", SINGLE.values(), ids=SINGLE)
+
+
+def installed(directory: Path, *lines: str, nodes: str = "abc") -> CheckedWorld:
+    head = (
+        "[Service]",
+        "ExecStart=/bin/web",
+        "[X-Synod]",
+        "Address=192.0.2.10/24",
+        "Address=2001:DB8:0::10/64",
+    )
+    (directory / "web.service").write_text("\n".join((*head, "Prefer=b:20 c:10", *lines, "")))
+    model, _ = read_directory(directory, [NodeName(name) for name in nodes], [], [])
+    world = cluster(*(row.spec for row in model.state.rows.values() if row.spec), nodes=nodes)
+    world.run(3 * SEC)
+    return world
+
+
+def started(directory: Path, *lines: str, nodes: str = "abc") -> CheckedWorld:
+    world = installed(directory, *lines, nodes=nodes)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    return world
+
+
+def expect(world: CheckedWorld, web: str, address: str, usec: int = 30 * SEC) -> None:
+    def is_so() -> bool:
+        return [where(world, name) for name in ("web", V4, V6)] == [web, address, address]
+
+    becomes(world, is_so, f"web runs on '{web}', and its addresses on '{address}'", usec)
+
+
+@both_kinds
+def test_the_addresses_come_before_their_unit_and_go_after_it(tmp_path: Path, keys: str) -> None:
+    world = installed(tmp_path, keys)
+    order = Order(world)
+    assert systemctl(world, "a", "start", "web").status == 0
+    expect(world, "b", "b", SEC)
+    assert systemctl(world, "b", "stop", "web").status == 0
+    expect(world, "", "", SEC)
+    for address in (V4, V6):
+        assert order.index(f"{address} active") < order.index("web activating")
+        assert order.index("web inactive") < order.index(f"{address} deactivating")
+    assert [unit for unit in node_of(world, "a").outages.units if is_overdue(world, unit)] == []
+    assert systemctl(world, "c", "start", "web").status == 0
+    expect(world, "b", "b", SEC)
+
+
+def is_overdue(world: CheckedWorld, unit: str) -> bool:
+    world.run(90 * SEC)
+    node = node_of(world, "a")
+    return node.outages.is_overdue(node.view.row(unit), node.start_check.evaluate(unit))
+
+
+@both_kinds
+def test_the_addresses_move_and_fail_over_with_their_unit(tmp_path: Path, keys: str) -> None:
+    world = started(tmp_path, keys)
+    for unit, node in (("web", "a"), (V6, "b")):
+        assert synodctl(world, "a", MoveTo(unit=u(unit), node=NodeName(node))).status == 0
+        expect(world, node, node)
+    world["b"].power_cut()
+    expect(world, "c", "c")
+
+
+@both_kinds
+def test_a_restart_or_a_crash_of_the_unit_leaves_the_addresses_up(tmp_path: Path, keys: str) -> None:
+    world = started(tmp_path, keys)
+    order = Order(world)
+    assert systemctl(world, "b", "restart", "web").status == 0
+    world["b"].services.crash(u("web"))
+    world.run(SEC)
+    expect(world, "b", "b")
+    assert [line for line in order.lines if line.startswith("synod-address")] == []
+
+
+@both_kinds
+@pytest.mark.parametrize("broken", [V4, "web"])
+@pytest.mark.parametrize("is_at_start", [True, False])
+def test_all_leave_a_node_on_which_one_of_them_fails(
+    tmp_path: Path, keys: str, broken: str, is_at_start: bool
+) -> None:
+    world = installed(tmp_path, keys)
+    behave(world, broken, "b", failures=1000 * is_at_start)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    if not is_at_start:
+        behave(world, broken, "b", failures=1000)
+        synodctl(world, "b", HealthCheckFailed(unit=u(broken), reason="no carrier"))
+    expect(world, "c", "c")
+
+
+@both_kinds
+def test_the_addresses_follow_a_check_that_their_unit_tests(tmp_path: Path, keys: str) -> None:
+    check = (
+        "Instances=all\nNodeCheck=fit\nHealthCheck=true\nHealthCheckIntervalSec=1\nHealthCheckThreshold=1"
+    )
+    (tmp_path / "fit.service").write_text(f"[Service]\nExecStart=/bin/fit\n[X-Synod]\n{check}\n")
+    world = started(tmp_path, keys, "Wants=fit.service", "Where=fit=1", "Failback=yes")
+    for nodes in ("b", "a", "", "c", "bc"):
+        for name, machine in world.machines.items():
+            machine.failing_checks = {} if name in nodes else {u("fit"): None}
+        expect(world, nodes[:1], nodes[:1], 2 * SEC)
+
+
+@both_kinds
+def test_the_addresses_of_a_per_node_unit_go_where_it_is_healthy(tmp_path: Path, keys: str) -> None:
+    world = started(tmp_path, keys, "Instances=all", "HealthCheck=true")
+    becomes(world, lambda: where(world, "web") == "abc" and len(where(world, V4)) == 1, "all run")
+    expect(world, "abc", "b")
+    behave(world, "web", "b", failures=1000)
+    synodctl(world, "b", HealthCheckFailed(unit=u("web"), reason="exit status 7"))
+    expect(world, "ac", "c", 5 * SEC)
+    assert systemctl(world, "c", "stop", "web").status == 0
+    expect(world, "a", "a", 5 * SEC)
+    assert synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True)).status == 0
+    expect(world, "", "", SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False)).status == 0
+    becomes(world, lambda: where(world, V4) in ("a", "c"), "the address is back")
+
+
+@both_kinds
+def test_the_start_of_one_instance_starts_the_addresses(tmp_path: Path, keys: str) -> None:
+    world = installed(tmp_path, keys, "Instances=all")
+    assert systemctl(world, "b", "start", "web").status == 0
+    becomes(world, lambda: where(world, V4) == where(world, V6) == "b", "b has the addresses")
+
+
+@both_kinds
+def test_a_node_that_lacks_the_unit_does_not_hold_up_its_addresses(tmp_path: Path, keys: str) -> None:
+    """It still has the template of the addresses, with another annotation."""
+    world = started(tmp_path, keys)
+    bare = {u(name): UnitSpec(unit=u(name)) for name in (V4, V6)}
+    world["a"].reload(bare)
+    for name in "bc":
+        world[name].reload({unit: replace(one, stickiness=7) for unit, one in world.specs.items()})
+    world.run(60 * SEC)
+    assert (row(world, V4).spec.stickiness, state(world).alarms) == (7, [])
+    world["b"].power_cut()
+    expect(world, "c", "c")
+    world["b"].power_on()
+    for name in "bc":
+        world[name].reload(bare)
+    becomes(world, lambda: row(world, V4).spec == bare[u(V4)], "the address has no owner")
+
+
+def test_an_address_stays_down_while_all_nodes_with_its_unit_are_off(tmp_path: Path) -> None:
+    world = started(tmp_path, nodes="abcde")
+    for name in "ade":
+        world[name].reload({u(one): UnitSpec(unit=u(one)) for one in (V4, V6)})
+    world.run(30 * SEC)
+    for name in "bc":
+        world[name].power_cut()
+    world.run(60 * SEC)
+    assert where(world, V4) == ""
+    world["c"].power_on()
+    expect(world, "c", "c")
+
+
+def test_the_last_machine_serves_a_per_node_unit_with_its_floating_addresses(tmp_path: Path) -> None:
+    world = started(tmp_path, "Instances=all", "AllowOverlap=yes", nodes="ab")
+    expect(world, "ab", "b")
+    for machine in world.machines.values():
+        machine.power_cut()
+    world["a"].power_on()
+    expect(world, "a", "a")

@@ -1,0 +1,229 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""NodeCheck=: a check that runs on all candidates decides where exclusive and floating units run."""
+
+import pytest
+
+from simtest.world import CheckedWorld
+from synod.base.ids import NodeName
+from synod.engine.protocol.requests import MoveTo, PauseAll, StartUnits, StopUnits
+from tests.scenarios.floating.groups import isolate
+from tests.scenarios.helpers import (
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    row,
+    spec,
+    state,
+    synodctl,
+    u,
+    where,
+)
+
+KINDS = {"exclusive": {}, "floating": {"instances": None, "is_floating": True}}
+both_kinds = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
+TIMING = {"health_check": "true", "health_interval_usec": SEC, "health_threshold": 2, "health_rise": 2}
+CHECK = spec("check", instances=None, node_check="fit", **TIMING)
+
+
+def passing(world: CheckedWorld, nodes: str) -> None:
+    for name, machine in world.machines.items():
+        machine.failing_checks = {} if name in nodes else {u("check"): None}
+
+
+def started(fit: str, nodes: str = "abc", **keys: object) -> CheckedWorld:
+    world = cluster(CHECK, spec("web", wants="check", **keys), nodes=nodes)
+    passing(world, fit)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=bool(fit))).status == 0
+    world.run(4 * SEC)
+    return world
+
+
+def moves_to(world: CheckedWorld, nodes: str, usec: int = 3 * SEC) -> None:
+    becomes(world, lambda: where(world, "web") == nodes, f"web runs on '{nodes}'", usec)
+
+
+def stays(world: CheckedWorld, nodes: str, usec: int = 15 * SEC) -> None:
+    order = Order(world)
+    world.run(usec)
+    assert where(world, "web") == nodes
+    assert [line for line in order.lines if line.startswith("web")] == []
+
+
+@both_kinds
+def test_a_unit_follows_the_only_node_that_passes(kind: dict[str, object]) -> None:
+    world = started("b", where="fit=1", **kind)
+    assert where(world, "web") == "b"
+    for node in "caba":  # more often than FailureLimit=, which must not count
+        passing(world, "")
+        moves_to(world, "")
+        world.run(5 * SEC)
+        passing(world, node)
+        moves_to(world, node)
+    assert row(world, "web").fail_counts == {}
+    assert where(world, "check") == "abc"
+
+
+@both_kinds
+def test_a_start_stays_in_force_until_a_node_passes(kind: dict[str, object]) -> None:
+    world = started("", where="fit=1", **kind)
+    stays(world, "", 120 * SEC)
+    passing(world, "c")
+    moves_to(world, "c")
+
+
+@both_kinds
+def test_a_result_counts_only_in_a_row_and_only_a_change_is_logged(kind: dict[str, object]) -> None:
+    world = started("a", where="fit=1", **kind)
+    world.run(10 * SEC)
+    applied = state(world).applied
+    for nodes in "bababa":
+        passing(world, nodes)
+        stays(world, "a", SEC)
+    assert state(world).applied == applied
+
+
+@both_kinds
+@pytest.mark.parametrize("fails_back", [True, False])
+def test_a_recovered_node_gets_the_unit_back(kind: dict[str, object], fails_back: bool) -> None:
+    world = started("abc", where="fit=1", prefer="a:20 b:10", fails_back=fails_back, **kind)
+    if not fails_back and where(world, "web") != "a":  # the first node to pass may get an exclusive unit
+        assert synodctl(world, "a", MoveTo(unit=u("web"), node=NodeName("a"))).status == 0
+    moves_to(world, "a")
+    passing(world, "bc")
+    moves_to(world, "b")
+    passing(world, "abc")
+    moves_to(world, "a" if fails_back else "b")
+    stays(world, "a" if fails_back else "b")
+
+
+@both_kinds
+def test_a_weight_moves_the_unit_only_to_a_better_node(kind: dict[str, object]) -> None:
+    world = started("abc", prefer="a:101 b:100 fit=1:2", fails_back=True, stickiness=0, **kind)
+    for nodes, home in (("bc", "b"), ("c", "a"), ("", "a"), ("b", "b"), ("ab", "a")):
+        passing(world, nodes)
+        moves_to(world, home)
+        stays(world, home, 5 * SEC)
+
+
+@both_kinds
+def test_a_move_lasts_until_a_result_changes(kind: dict[str, object]) -> None:
+    world = started("abc", where="fit=1", prefer="a:20", fails_back=True, **kind)
+    assert synodctl(world, "a", MoveTo(unit=u("web"), node=NodeName("c"))).status == 0
+    moves_to(world, "c")
+    for machine in world.machines.values():
+        machine.kill_agent()
+        stays(world, "c", 8 * SEC)
+    passing(world, "bc")
+    world.run(4 * SEC)
+    passing(world, "abc")
+    moves_to(world, "a")
+
+
+@both_kinds
+def test_a_node_is_unfit_after_a_boot_and_without_its_check(kind: dict[str, object]) -> None:
+    world = started("b", where="fit=1", **kind)
+    passing(world, "")
+    world["b"].power_cut()
+    world["b"].power_on()
+    stays(world, "", 40 * SEC)
+    passing(world, "b")
+    moves_to(world, "b")
+    synodctl(world, "a", StopUnits(unit=u("check"), is_waiting=True))
+    moves_to(world, "")
+
+
+@both_kinds
+def test_a_pause_keeps_the_unit(kind: dict[str, object]) -> None:
+    world = started("a", where="fit=1", **kind)
+    assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+    passing(world, "b")
+    stays(world, "a")
+    assert synodctl(world, "a", PauseAll(is_paused=False)).status == 0
+    moves_to(world, "b")
+
+
+@both_kinds
+def test_a_new_condition_stops_nothing_before_there_is_a_result(kind: dict[str, object]) -> None:
+    world = cluster(spec("web", prefer="a:10", **kind))
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.specs |= {one.unit: one for one in (CHECK, spec("web", where="fit=1", **kind))}
+    for machine in world.machines.values():
+        machine.reload(dict(world.specs))
+    stays(world, "a")
+    assert synodctl(world, "a", StartUnits(unit=u("check"), is_waiting=True)).status == 0
+    stays(world, "a")
+
+
+def test_the_attribute_goes_with_its_check_and_stops_nothing() -> None:
+    world = started("a", where="fit=1")
+    world.specs[u("check")] = spec("check", instances=None)
+    for machine in world.machines.values():
+        machine.reload(dict(world.specs))
+    stays(world, "a")
+    assert [node.attribute("fit") for node in state(world).nodes.values()] == [None] * 3
+
+
+def test_a_shutdown_is_no_failed_check() -> None:
+    world = started("abc", where="fit=1", shutdown_wait_usec=None)
+    home = where(world, "web")
+    behave(world, "web", stop_usec=2 * SEC)
+    world[home].shut_down(is_reboot=False)
+    world.run(30 * SEC)
+    assert where(world, "web") == ""
+    assert state(world).nodes[NodeName(home)].attribute("fit") == "1"
+
+
+def test_an_instance_of_a_per_node_unit_runs_while_its_node_passes() -> None:
+    world = started("ab", where="fit=1", instances=None)
+    for nodes in ("ab", "bc", "", "abc"):
+        passing(world, nodes)
+        moves_to(world, nodes)
+
+
+def test_the_election_waits_for_the_first_result_of_a_better_node() -> None:
+    world = cluster(CHECK, spec("web", wants="check", where="fit=1", prefer="a:1", **KINDS["floating"]))
+    behave(world, "check", "a", start_usec=2 * SEC)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    assert where(world, "web") == "a"
+
+
+def test_a_floating_unit_follows_the_results_without_a_quorum() -> None:
+    world = started("a", "abcde", where="fit=1", **KINDS["floating"])
+    for name in "cde":
+        world[name].power_cut()
+    world.run(20 * SEC)
+    passing(world, "b")
+    moves_to(world, "b")
+    world["b"].kill_agent()  # the log of the next agent says that b fails
+    stays(world, "b")
+    isolate(world, "b")
+    passing(world, "")
+    moves_to(world, "")
+
+
+def test_the_last_machine_of_a_pair_checks_itself_after_a_boot() -> None:
+    world = started("a", "ab", where="fit=1", **KINDS["floating"])
+    passing(world, "")
+    for machine in world.machines.values():
+        machine.power_cut()
+    world["a"].power_on()
+    stays(world, "", 30 * SEC)
+    passing(world, "a")
+    moves_to(world, "a")
+
+
+def test_a_failback_waits_for_its_delay_and_a_takeover_does_not() -> None:
+    keys = {"prefer": "a:20 b:10", "fails_back": True, "failback_delay_usec": 30 * SEC}
+    world = started("ab", where="fit=1", **keys, **KINDS["floating"])
+    for usec in (20 * SEC, 29 * SEC):  # a new failure begins the delay again
+        passing(world, "b")
+        moves_to(world, "b")
+        world.run(2 * SEC)
+        passing(world, "ab")
+        stays(world, "b", usec)
+    moves_to(world, "a", 4 * SEC)
