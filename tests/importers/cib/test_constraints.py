@@ -67,7 +67,7 @@ def on_link(head: str, *tests: str) -> str:
     return f'<rsc_location id="l" rsc="a"><rule {head}>{inner}</rule></rsc_location>'
 
 
-BAN, CHECK = 'score="-INFINITY"', "HealthCheck=synodctl check-attribute"
+BAN = 'score="-INFINITY"'
 
 
 @pytest.mark.parametrize(
@@ -75,10 +75,10 @@ BAN, CHECK = 'score="-INFINITY"', "HealthCheck=synodctl check-attribute"
     [
         (
             on_link(f'{BAN} boolean-op="or"', "not_defined", "lte:0"),
-            [f"{CHECK} up>=0 !up<=0", "Prefer=up<=0:-INFINITY", "Where=up>=0"],
+            ["Prefer=up<=0:-INFINITY", "Where=up>=0"],
         ),
-        (on_link(BAN, "defined", "lt:1"), [f"{CHECK} !up<1", "Prefer=up<1:-INFINITY"]),
-        (on_link(BAN, "ne:1") + on_link('score="5"', "ne:1"), [f"{CHECK} !up!=1", "Prefer=up!=1:-INFINITY"]),
+        (on_link(BAN, "defined", "lt:1"), ["Prefer=up<1:-INFINITY"]),
+        (on_link(BAN, "ne:1") + on_link('score="5"', "ne:1"), ["Prefer=up!=1:-INFINITY"]),
         (on_link('score-attribute="up"', "defined"), ["Prefer=@up:1"]),
         (on_link('score="5"', "gt:0"), ["Prefer=up>0:5"]),
         (on_link(BAN, "gt:1", "lt:5"), []),
@@ -89,6 +89,7 @@ def test_rules_about_connectivity(root: Path, constraints: str, lines: list[str]
     found = Imported(root, cib(LINK + services("a"), constraints))
     assert found.lines("a.service", "HealthCheck=", "Where", *PLACING) == lines
     assert ("a.service" in found.started) is bool(lines)
+    assert found.lines("synod-ocf@link.service", "NodeCheck=") == ["NodeCheck=up"]
 
 
 def test_an_opt_in_cluster(root: Path) -> None:

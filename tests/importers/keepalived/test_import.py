@@ -15,12 +15,15 @@ from synod.base.errors import ConfigError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.cli.main import run
+from synod.cli.verbs.simulate.directory import read_directory
 from synod.config.finding import Severity
 from synod.config.specifiers import Host
 from synod.config.terms import split_command
 from synod.config.verify.linter import verify
+from synod.engine.protocol.requests import StartUnits
 from synod.importers.keepalived.annotate import translate
 from tests.paths import GOLDEN, ROOT
+from tests.scenarios.helpers import SEC, cluster, synodctl, where
 
 IMPORT = ["import", "keepalived"]
 EXAMPLE = GOLDEN / "keepalived"
@@ -67,10 +70,7 @@ def test_the_priority_of_a_single_file_is_an_attribute(capsys: pytest.CaptureFix
     FILE.write_text(instance("priority 7"))
     assert run([*IMPORT, str(FILE), "--to", "."]) == 0
     assert capsys.readouterr().out.startswith('synodctl set-attribute "$(hostname -s)" vrrp-v 7\n')
-    assert (
-        "[X-Synod]\nAllowOverlap=yes\nPrefer=@vrrp-v:1\n"
-        in Path("etc/systemd/system/vrrp-v.target").read_text()
-    )
+    assert "\nPrefer=@vrrp-v:1\n" in Path("etc/systemd/system/vrrp-v.target").read_text()
 
 
 MEANINGS = {
@@ -79,11 +79,17 @@ MEANINGS = {
     "Prefer=a:5 b:4": "$BOTH= \\\n@a priority 5 \\\n@b priority 4\n" + instance("$BOTH"),
     "Failback=no": instance("@b nopreempt", "@b priority 101"),
     "Failback=yes": instance("nopreempt", "state MASTER", "priority 9"),
-    "synod-address@192.0.2.1-32.service": instance(),
-    "vrrp-v-link-e0.service": "vrrp_instance v{\ninterface e0\n}",
-    "vrrp-g-link-e1.service": GROUP + instance("track_interface { e1 weight 5 }"),
-    "vrrp-v-script-s.service": SCRIPT + instance("priority 255", "track_script { s weight 5 }"),
-    "sh -c '! /bin/true'": SCRIPT + instance("track_script { s weight 0 reverse }"),
+    "Address=192.0.2.1/32@e0": instance(),
+    "FailbackDelaySec=3": instance("preempt_delay 2.5"),
+    "2: preempt_delay: keepalived ignores it": instance("preempt_delay 9", "state MASTER"),
+    "SYNOD_ANNOUNCE_SEC=7": "global_defs { vrrp_garp_master_refresh 7 }\n" + instance(),
+    "SYNOD_ANNOUNCE_SEC=5": "global_defs { vrrp_garp_master_refresh 7 }\n"
+    + instance("garp_master_refresh 5"),
+    "HealthCheckRise=4": SCRIPT.replace(" }", "\nrise 4 }") + instance("track_script { s }"),
+    "Where=vrrp-v-link-e0=1": "vrrp_instance v{\ninterface e0\n}",
+    "Where=vrrp-g-link-e1=1": GROUP + instance("track_interface { e1 weight 5 }"),
+    "Where=vrrp-v-script-s=1": SCRIPT + instance("priority 255", "track_script { s weight 5 }"),
+    "Where=vrrp-v-script-s=0": SCRIPT + instance("track_script { s weight 0 reverse }"),
     "4: s: keepalived ignores a weighted": SCRIPT + GROUP + instance("track_script { s weight 5 }"),
     "2: s: keepalived ignores it": instance("track_script { s }") + SCRIPT,
     "1: vrrp_script s: nothing tracks it": SCRIPT + instance(),
@@ -98,19 +104,38 @@ def test_meaning(expected: str) -> None:
     assert expected in imported(MEANINGS[expected])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("weight", "extra", "moves"),
+    ("tracked", "extra", "steps"),
     [
-        (-11, "", True),
-        (11, "", True),
-        (-10, "", False),
-        (-11, "nopreempt", False),
-        (11, "@a nopreempt", True),
+        ("s", "", "ab:a b:b : ab:a"),
+        ("s", "nopreempt", "ab:a b:b ab:b"),
+        ("s weight 0 reverse", "", "ab: a:b :a"),
+        ("s weight -11", "", "ab:a b:b :a ab:a"),
+        ("s weight 11", "", "ab:a b:b :a"),
+        ("s weight 9", "", "ab:a b:a"),
+        ("s weight 11 reverse", "", "ab:a a:b :a"),
+        ("s weight -11 reverse", "", "ab:a a:b b:a"),
+        ("s weight -11", "nopreempt", "ab:a b:a"),
+        ("s weight -6\nt weight -6", "", "ab:a b:b"),
+        ("@a s\n@b s weight 3", "", "ab:a :b a:a"),
+        ("s", "preempt_delay 7", "ab:a b:b ab:b ab:a"),
     ],
 )
-def test_a_weight_counts_if_it_lets_another_node_preempt(weight: int, extra: str, moves: bool) -> None:
-    found = imported(SCRIPT + instance(f"track_script {{ s weight {weight} }}", "@a priority 110", extra))
-    assert ("HealthCheck=" in found, f"3: s weight {weight}" in found) == (moves, not moves)
+def test_the_address_goes_where_keepalived_puts_it(tracked: str, extra: str, steps: str) -> None:
+    """a has the priority 110, and b 100. A step names the nodes that pass, and the holder after 5 s."""
+    scripts = SCRIPT + SCRIPT.replace(" s ", " t ")
+    FILE.write_text(scripts + instance(f"track_script {{\n{tracked}\n}}", "@a priority 110", extra))
+    assert run([*IMPORT, f"a={FILE}", f"b={FILE}", "--to", "."]) == 0
+    model, _ = read_directory(Path("etc/systemd/system"), [], [], [])
+    specs = [row.spec for row in model.state.rows.values() if row.spec]
+    world = cluster(*specs, nodes="ab")
+    assert synodctl(world, "b", StartUnits(unit=UnitName("vrrp-v.target"), is_waiting=False)).status == 0
+    for passing, _, holder in (step.partition(":") for step in steps.split()):
+        for name, machine in world.machines.items():
+            machine.failing_checks = {one.unit: None for one in specs if name not in passing}
+        world.run(5 * SEC)
+        assert where(world, "synod-address@192.0.2.1-32") == holder, passing
 
 
 def test_a_script_gets_the_arguments_that_keepalived_passes() -> None:

@@ -41,7 +41,7 @@ def wait_for_address(cluster: Cluster, node: str) -> None:
     def holders() -> list[str]:
         return [one for one in NODES if "10.77.0.140/24" in cluster.ok(one, "ip", "address")]
 
-    last = "vrrp-front-weighted-script-soft.service"
+    last = "vrrp-front-notify.service"
     cluster.wait(lambda: cluster.active(last) == holders() == [node], f"{node} has the address", poll=0.3)
 
 
@@ -59,17 +59,19 @@ def test_the_address_moves_when_a_tracked_script_fails(cluster: Cluster, tmp_pat
             cluster.ok("node1", "synodctl", "verify", *(f"/{path}" for path in found.files))
             cluster.ok("node1", "sh", "-ec", "\n".join(found.commands))
             wait_for_address(cluster, "node2")
-            for node in ("node3", "node2"):
-                cluster.ok(node, "touch", "/run/vrrp/100% $hard")
+            cluster.ok("node3", "touch", "/run/vrrp/100% $hard")
+            result = ("synodctl", "get-attribute", "node3", "vrrp-front-script-hard")
+            cluster.wait(lambda: cluster.run("node1", *result).stdout.strip() == "0", "the standby is unfit")
+            cluster.ok("node2", "touch", "/run/vrrp/100% $hard")
             wait_for_address(cluster, "node1")
             states = cluster.ok("node2", "cat", "/run/vrrp/states").splitlines()
             assert states == ["INSTANCE front MASTER 102", "INSTANCE front BACKUP 102"]
             cluster.ok("node3", "test", "!", "-e", "/run/vrrp/states")
 
             cluster.ok("node2", "rm", "/run/vrrp/100% $hard")
-            cluster.ok("node1", "synodctl", "reset-failed", "vrrp-front-script-hard.service")
-            cluster.ok("node1", "touch", "/run/vrrp/soft")
             wait_for_address(cluster, "node2")
+            cluster.ok("node2", "touch", "/run/vrrp/soft")
+            wait_for_address(cluster, "node1")
             cluster.stop(TARGET)
             assert cluster.active(address) == []
         finally:

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Merges the routers of all machines, and writes each as a group of units; see synod-from-keepalived(7).
 
-A group consists of a target that has the placement, the unweighted checks, the addresses, the notify scripts
-and the weighted checks, in this order. So an address needs the unweighted checks, while a weighted check
-can only take it along to another node. The addresses do not wait for each other.
+A group is a target that has the placement and the addresses, and a service for the notify scripts. Each
+tracked script or interface is a check of the nodes. The target tests it in Where=, or with a weight in
+Prefer=.
 """
 
 import re
 import shlex
+import zlib
 from collections.abc import Mapping
 from itertools import zip_longest
 from pathlib import Path
@@ -18,13 +19,10 @@ from synod.config.terms import parse_command
 from synod.importers.keepalived.routers import Check, Command, Router, interpret
 from synod.importers.keepalived.syntax import read
 from synod.importers.result import Result
+from synod.model.attributes import FAILED, PASSED, is_attribute_name
 
 _NAME_LENGTH_MAX: Final = 58
 """With the prefix "vrrp-", the longest name of an attribute."""
-_RETRY_SEC: Final = 20
-"""How long a node is ruled out after an unweighted check has failed; the same as in synod-address@."""
-_WEIGHTED_RETRY_SEC: Final = 60
-"""The same for a weighted check. It is longer because each new attempt moves an address that is up."""
 _OVERLAP: Final = "AllowOverlap=yes"
 """As in VRRP, a node takes over when it hears no other, without a quorum or a proof."""
 _NO_PROBE: Final = "Environment=SYNOD_PROBE_MSEC=0"
@@ -68,26 +66,17 @@ class _Group:
         self.first = next(iter(self.routers.values()))
         self.name = f"vrrp-{_plain(self.first.at.value())}"
         self.target = f"{self.name}.target"
-        self.required = [self.target]
-        """The units that the next one requires and comes after."""
-        self.members: list[str] = []
 
     def write(self) -> None:
-        checks: dict[tuple[str, bool], dict[str, Check]] = {}
+        checks: dict[str, dict[str, Check]] = {}
         for node, router in self.routers.items():
             for name, check in router.checks.items():
-                checks.setdefault((name, bool(check.weight)), {})[node] = check
-        for (name, is_weighted), by_node in checks.items():
-            if not is_weighted and not self._is_watched(name, by_node):
-                self.required = [self._check(name, by_node)]
-        self.required = [self._address(address) for address in self.first.addresses] or self.required
-        self._notify()
-        for (name, is_weighted), by_node in checks.items():
-            if is_weighted and self._weigh(by_node):
-                self._check(f"weighted-{name}", by_node)
-        lines = [*self._head("Virtual Router"), "[X-Synod]", _OVERLAP, *self._placement()]
-        lines += [f"{key}={unit}" for key in ("Wants", "Before") for unit in self.members]
-        self._file(self.target, lines)
+                checks.setdefault(name, {})[node] = check
+        lines = [*self._head("Virtual Router"), "[X-Synod]", _OVERLAP]
+        lines += [*map(self._address, self.first.addresses), *self._placement()]
+        for name, by_node in checks.items():
+            lines += [] if self._is_watched(name, by_node) else self._check(name, by_node)
+        self._file(self.target, [*lines, *self._notify()])
         what = f"{self.name}: gets {_OVERLAP}, so as with keepalived a partition can leave it on two nodes"
         self.result.changed.append(
             self.first.at.remark(what, "to rule that out, remove the key from its units")
@@ -113,100 +102,67 @@ class _Group:
             if router.preempts != self.first.preempts:
                 what = f"{router.at.value()}: gets {failback} from the node with the highest priority"
                 self.result.changed.append(router.at.remark(what))
+        lines.append(failback)
+        if self.first.preempts and self.first.preempt_delay_sec:
+            lines.append(f"FailbackDelaySec={self.first.preempt_delay_sec}")
+        for router in list(self.routers.values())[1:]:
+            if self.first.preempts and router.preempt_delay_sec != self.first.preempt_delay_sec:
+                what = f"{router.at.value()}: gets the preempt_delay of the node with the highest priority"
+                self.result.changed.append(router.at.remark(what))
         # The default stickiness would cancel a difference of 1, as between the usual 101 and 100.
-        return [*lines, failback, "Stickiness=0"]
+        return [*lines, "Stickiness=0"]
 
     def _is_watched(self, name: str, checks: dict[str, Check]) -> bool:
         """Whether the check is for the link of an address, which synod-address@ watches by itself."""
         return all(
             name in [f"link-{one}" for one in self.routers[node].addresses.values()]
-            and not check.is_reversed
+            and not (check.is_reversed or check.weight)
             for node, check in checks.items()
         )
 
-    def _weigh(self, checks: dict[str, Check]) -> bool:
-        """Return whether a failure of this weighted check alone lets another node preempt, and report it."""
-
-        def best(router: Router) -> int:
-            weights = [(one.weight, one.is_reversed) for one in router.checks.values()]
-            gains = [abs(weight) for weight, is_reversed in weights if (weight > 0) != is_reversed]
-            return router.priority + sum(gains)
-
-        moves = (
-            self.first.preempts
-            if "" in self.routers
-            else any(
-                other.preempts and 0 <= best(self.routers[node]) - best(other) < abs(check.weight)
-                for node, check in checks.items()
-                for name, other in self.routers.items()
-                if name != node
-            )
-        )
-        for check in checks.values():
-            what = f"{check.at.words[0]} weight {check.weight}"
-            if moves:
-                what += f": a failure moves {self.name} to the next node, whatever the priorities are"
-                self.result.changed.append(check.at.remark(what, "it does not move back after a recovery"))
-            else:
-                what += ": its failure alone lets no other node preempt"
-                self.result.dropped.append(check.at.remark(what, "for a failover, remove the weight"))
-        return moves
-
-    def _check(self, name: str, checks: dict[str, Check]) -> str:
+    def _check(self, name: str, checks: dict[str, Check]) -> list[str]:
+        """Write the unit of a check, and return the target's lines for it. ``checks`` are by node."""
         first = next(iter(checks.values()))
         for one in checks.values():
             if _timing(one) != _timing(first):
-                what = f"{one.at.words[0]}: gets the interval, timeout and fall of {next(iter(checks))}"
+                what = (
+                    f"{one.at.words[0]}: gets the interval, timeout, rise and fall of {next(iter(checks))}"
+                )
                 self.result.changed.append(one.at.remark(what))
-        command = self._select(
-            {
-                node: ("sh", "-c", f"! {shlex.join(one.command)}") if one.is_reversed else one.command
-                for node, one in checks.items()
-            }
-        )
+        command = self._select({node: one.command for node, one in checks.items()})
         try:
             health = parse_command(shlex.join(command).replace("%", "%%"))
         except ValueError as error:
             raise first.at.error(f"{first.at.words[0]}: {error}") from None
-        if first.weight:
-            start, retry_sec = ["ExecStart=true"], _WEIGHTED_RETRY_SEC
-        else:
-            start = [f"ExecStart={_exec_line(command)}", f"TimeoutStartSec={first.timeout_sec}"]
-            retry_sec = _RETRY_SEC
-            if self.first.preempts:
-                what = f"{name.partition('-')[2]}: {self.name} does not move back after a recovery"
-                self.result.changed.append(first.at.remark(what, f"run 'synodctl move {self.target}'"))
-        unit = f"{self.name}-{_plain(name)}.service"
+        attribute = _shortened(f"{self.name}-{_plain(name)}")
+        lines = [*self._head(f"Check {_plain(name)} of"), "[X-Synod]", "Instances=all"]
+        lines += [] if "" in checks else [f"Nodes={' '.join(checks)}"]
         self._file(
-            unit,
-            [
-                *self._head(f"Check {_plain(name)} of"),
-                *_SERVICE,
-                *start,
-                "TimeoutStopSec=1",
-                "",
-                *self._follow(unit),
-                f"HealthCheck={health}",
-                *_timing(first),
-                "FailureLimit=1",
-                f"FailureExpireSec={retry_sec}",
-            ],
+            f"{attribute}.target",
+            [*lines, f"NodeCheck={attribute}", f"HealthCheck={health}", *_timing(first)],
         )
-        return unit
+        terms = {node: _term(attribute, one) for node, one in checks.items()}
+        if len(terms) == len(self.routers) and len(set(terms.values())) == 1:
+            return [f"Wants={attribute}.target", _term(attribute, first)]
+        return [f"Wants={attribute}.target", *(_term(attribute, one, node) for node, one in checks.items())]
 
     def _address(self, address: str) -> str:
+        """Write the drop-in of an address, and return the target's line for it."""
         unit, lines = f"synod-address@{address}.service", ["[Service]", _NO_PROBE]
+        if refresh_sec := min(filter(None, (one.refresh_sec for one in self.routers.values())), default=0):
+            lines.append(f"Environment=SYNOD_ANNOUNCE_SEC={refresh_sec}")
+        self._file(f"{unit}.d/50-keepalived.conf", lines)
         interface, *others = {router.addresses[address] for router in self.routers.values()}
+        line = f"Address={address.replace('-', '/')}"
         if interface and not others:
-            lines.append(f"Environment=SYNOD_INTERFACE={interface}")
-        else:
-            what = f"{unit}: the nodes name no common interface, so each takes the one in that network"
-            hint = "on a node that has none, set SYNOD_INTERFACE in a drop-in"
-            self.result.changed.append(self.first.at.remark(what, hint))
-        self._file(f"{unit}.d/50-keepalived.conf", [*lines, "", *self._follow(unit)])
-        return unit
+            return f"{line}@{interface}"
+        what = f"{unit}: the nodes name no common interface, so each takes the one in that network"
+        hint = "on a node that has none, set SYNOD_INTERFACE in a drop-in"
+        self.result.changed.append(self.first.at.remark(what, hint))
+        return line
 
-    def _notify(self) -> None:
+    def _notify(self) -> list[str]:
+        """Write the unit of the notify scripts, if there are any, and return the target's lines for it."""
         routers = self.routers.values()
         scripts = {"Start": [one.on_start for one in routers], "Stop": [one.on_stop for one in routers]}
         lines = [  # keepalived ignores the exit status
@@ -214,24 +170,21 @@ class _Group:
             for step, lists in scripts.items()
             for commands in zip_longest(*lists, fillvalue=("true",))
         ]
-        if lines:
-            unit = f"{self.name}-notify.service"
-            self._file(unit, [*self._head("Notify Scripts of"), *_SERVICE, *lines, "", *self._follow(unit)])
-            self.required = [unit]
+        if not lines:
+            return []
+        unit = f"{self.name}-notify.service"
+        follows = [f"{key}={self.target}" for key in ("Requires", "After", "ColocateWith")]
+        self._file(
+            unit, [*self._head("Notify Scripts of"), *_SERVICE, *lines, "", "[X-Synod]", _OVERLAP, *follows]
+        )
+        return [f"Wants={unit}", f"Before={unit}"]
 
     def _select(self, commands: dict[str, Command]) -> Command:
         """Return a command that runs each node's own command, because all nodes get the same files."""
-        commands = {node: commands.get(node, ("true",)) for node in self.routers}
         if len(set(commands.values())) == 1:
             return next(iter(commands.values()))
         cases = " ".join(f"{node}) exec {shlex.join(one)};;" for node, one in commands.items())
         return ("sh", "-c", f"case $(hostname -s) in {cases} *) echo unknown host name; exit 1;; esac")
-
-    def _follow(self, unit: str) -> list[str]:
-        """Add a unit to the group, and return its annotation."""
-        self.members.append(unit)
-        needs = [f"{key}={one}" for key in ("Requires", "After") for one in self.required]
-        return ["[X-Synod]", _OVERLAP, *needs, f"ColocateWith={self.target}"]
 
     def _head(self, title: str) -> list[str]:
         description = f"Description={title} {self.name.removeprefix('vrrp-')}"
@@ -249,9 +202,34 @@ def _plain(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_.-]", "_", name)[:_NAME_LENGTH_MAX]
 
 
+def _shortened(attribute: str) -> str:
+    """Return a name that fits into an attribute, and still differs from the others."""
+    if is_attribute_name(attribute):
+        return attribute
+    return f"{attribute[: _NAME_LENGTH_MAX - 4]}-{zlib.crc32(attribute.encode()):08x}"
+
+
 def _timing(check: Check) -> list[str]:
-    values = {"IntervalSec": check.interval_sec, "TimeoutSec": check.timeout_sec, "Threshold": check.fall}
+    values = {
+        "IntervalSec": check.interval_sec,
+        "TimeoutSec": check.timeout_sec,
+        "Threshold": check.fall,
+        "Rise": check.rise,
+    }
     return [f"HealthCheck{key}={value}" for key, value in values.items()]
+
+
+def _term(attribute: str, check: Check, node: str = "") -> str:
+    """Return the line by which a result counts as in keepalived.conf(5): on one node, or else on all.
+
+    A positive weight is added while the check passes, and a negative one while it does not. "reverse"
+    changes the sign. Without a weight, the wrong result rules the node out.
+    """
+    provided, wanted = f"name={node}&" if node else "", FAILED if check.is_reversed else PASSED
+    if check.weight:
+        score = -check.weight if check.is_reversed else check.weight
+        return f"Prefer={provided}{attribute}{'=' if check.weight > 0 else '!='}{PASSED}:{score}"
+    return f"Prefer={provided}{attribute}!={wanted}:-INFINITY" if node else f"Where={attribute}={wanted}"
 
 
 def _exec_line(command: Command) -> str:

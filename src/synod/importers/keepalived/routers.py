@@ -2,11 +2,13 @@
 """Interprets one machine's statements as keepalived does, and reports those that have no translation."""
 
 import ipaddress
+import math
 import re
 import shlex
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from synod.early.address.settings import ANNOUNCE_SEC_MAX
 from synod.importers.keepalived.syntax import Statement, split_script
 from synod.importers.result import Result
 
@@ -18,7 +20,9 @@ _WEIGHT_MAX: Final = 254
 _SECONDS_MAX: Final = 4294
 """keepalived's limit for the interval of a script."""
 _FALL_MAX: Final = 1000
-"""The limit of HealthCheckThreshold=."""
+"""The limit of HealthCheckThreshold= and HealthCheckRise=."""
+_DELAY_SEC_MAX: Final = 1000
+"""keepalived's limit for preempt_delay."""
 _PROTOCOL: Final = re.compile(
     r"(virtual_)?router_id|advert_int|authentication|(vrrp_)?(version|skip_check_adv_addr)"
     r"|(vrrp_)?(unicast|mcast|check_unicast|lower_prio|higher_prio)_.*"
@@ -30,9 +34,7 @@ _HINTS: Final = {
     r"smtp_.*|notification_email.*|.*notify.*": "see synod-event@.service(8)",
     r"(vrrp_)?track_(process|file|bfd)": "write it as a vrrp_script, and import again",
     r"use_vmac.*|vmac_.*|use_ipvlan": "the address uses the MAC address of its current node",
-    r"(vrrp_)?(garp|gna)_.*": "an address is announced three times when it starts",
-    r"rise|init_fail": "a node is tried again after FailureExpireSec=",
-    r"preempt_delay": "Failback=yes moves the address as soon as the node is back",
+    r"(vrrp_)?(garp|gna)_.*": "an address is announced four times within five seconds",
     r"enable_script_security": "make sure that only root can change the scripts",
     r"no_accept|vrrp_strict|strict_mode": "the node accepts packets for the address, so check the firewall",
 }
@@ -52,6 +54,7 @@ class Check:
     interval_sec: int = 1
     timeout_sec: int = 1
     fall: int = 1
+    rise: int = 1
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,6 +64,9 @@ class Router:
     at: Statement
     priority: int = _PRIORITY
     preempts: bool = True
+    preempt_delay_sec: int = 0
+    refresh_sec: int = 0
+    """The interval at which the addresses are announced; 0 if they are not."""
     ids: list[str] = field(default_factory=list)
     """The virtual_router_id of each instance."""
     addresses: dict[str, str] = field(default_factory=dict)
@@ -90,6 +96,7 @@ class _Machine:
         self.changed, self.dropped = result.changed, result.dropped
         top.block = [*top.take_entries("global_defs"), *top.block]
         self.user = one.words[1:3] if (one := top.take_last("script_user")) else []
+        self.refresh_sec = _refresh_sec(top, "vrrp_garp_master_refresh", 0)
         self.unused = _by_name(top.take("vrrp_script"))
         self.scripts: dict[str, Check] = {}
 
@@ -118,6 +125,8 @@ class _Machine:
             if router.preempts:
                 what = "nopreempt: keepalived ignores it with state MASTER or priority 255"
                 self.dropped.append(one.remark(what))
+        router.preempt_delay_sec = self._preempt_delay_sec(at, is_master=is_master)
+        router.refresh_sec = _refresh_sec(at, "garp_master_refresh", self.refresh_sec)
         primary = at.take_last("interface")
         interface = _interface(primary, 1) if primary else ""
         for entry in at.take_entries("virtual_ipaddress", "virtual_ipaddress_excluded"):
@@ -128,6 +137,16 @@ class _Machine:
         self._notify(router, "INSTANCE", router.priority)
         self.report_rest(at)
         return router
+
+    def _preempt_delay_sec(self, at: Statement, *, is_master: bool) -> int:
+        if not (one := at.take_last("preempt_delay")):
+            return 0
+        if is_master:
+            self.dropped.append(one.remark("preempt_delay: keepalived ignores it with state MASTER"))
+            return 0
+        if re.fullmatch(r"\d+\.\d+", one.value()):  # a fraction of a second is rounded up
+            one.words[1] = str(math.ceil(float(one.value()[:20])))
+        return one.number(0, _DELAY_SEC_MAX)
 
     def group(self, at: Statement, instances: dict[str, Statement]) -> Router:
         """Merge the members of a sync group, and remove them from ``instances``."""
@@ -146,6 +165,8 @@ class _Machine:
                 what = f"{member.at.value()}: gets the priority and preemption of {members[0].at.value()}"
                 self.changed.append(member.at.remark(what))
             router.ids += member.ids
+            router.preempt_delay_sec = max(router.preempt_delay_sec, member.preempt_delay_sec)
+            router.refresh_sec = min(filter(None, (router.refresh_sec, member.refresh_sec)), default=0)
             router.addresses |= member.addresses
             router.on_start += member.on_start
             router.on_stop += member.on_stop
@@ -215,6 +236,9 @@ class _Machine:
         timeout = max(one.number(0, _SECONDS_MAX), 1) if (one := at.take_last("timeout")) else interval
         fall = one.number(1, _FALL_MAX) if (one := at.take_last("fall")) else 1
         check = Check(at=at, command=command, interval_sec=interval, timeout_sec=timeout, fall=fall)
+        if one := at.take_last("rise"):
+            check = replace(check, rise=one.number(1, _FALL_MAX))
+        at.take("init_fail")  # every node is unfit until it has passed
         if one := at.take_last("weight"):
             check = self._weigh(check, one, 0)
         self.report_rest(at)
@@ -255,6 +279,10 @@ class _Machine:
             return tuple(words)
         # runuser(1) would log a PAM session for each check, and setpriv(1) needs the name of the group.
         return ("chroot", f"--userspec={':'.join(user)}", "/", *words)
+
+
+def _refresh_sec(at: Statement, keyword: str, default: int) -> int:
+    return one.number(0, ANNOUNCE_SEC_MAX) if (one := at.take_last(keyword)) else default
 
 
 def _by_name(statements: list[Statement]) -> dict[str, Statement]:

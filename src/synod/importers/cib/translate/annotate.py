@@ -86,7 +86,10 @@ class _Translator:
             for key in _OF_ROLES:
                 result.say(role, key, *result.units[unit].get(key, ()))
         translate_fencing(loaded, machine, nodes, result)
-        translate_locations(loaded, nodes, measured_attributes(loaded, units.primitives, result), result)
+        measured = measured_attributes(loaded, units.primitives, result)
+        for unit, attribute in measured.items():
+            result.say(unit, "NodeCheck", attribute)
+        translate_locations(loaded, nodes, set(measured.values()), result)
         translate_colocations(loaded, result)
         translate_orders(loaded, result)
         translate_tickets(loaded, result)

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Translates the rules that read an attribute of ping, ethmonitor or a similar resource agent.
 
-Such an attribute changes while units run. Where= and Prefer= only decide where a unit starts, so a ban also
-becomes a health check, which makes the running unit leave the node.
+Such an attribute changes while units run. Its resource becomes a NodeCheck=, so that Where= and Prefer= also
+move a running unit.
 """
 
 from collections.abc import Collection, Mapping
@@ -31,14 +31,16 @@ _AGENTS: Final = {
 """Agents that write a number from 0 upwards -> the attribute's default name, with {} for the interface."""
 
 
-def measured_attributes(loaded: Loaded, units: Mapping[str, Configured], result: Translation) -> set[str]:
-    """Return the names of the attributes that the complete ones of these units write."""
-    names = set()
+def measured_attributes(
+    loaded: Loaded, units: Mapping[str, Configured], result: Translation
+) -> dict[str, str]:
+    """Return the attribute that each complete one of these units writes, if it writes any."""
+    names = {}
     for unit, one in units.items():
         if agent_name(one) in _AGENTS and unit not in result.incomplete_units:
             given = loaded.inventory.parameters(one, "")
-            names.add(given.get("name") or _AGENTS[agent_name(one)].format(given.get("interface")))
-    return {name for name in names if is_attribute_name(name) and not is_built_in(name)}
+            names[unit] = given.get("name") or _AGENTS[agent_name(one)].format(given.get("interface"))
+    return {unit: name for unit, name in names.items() if is_attribute_name(name) and not is_built_in(name)}
 
 
 def comparison(expression: Element) -> Condition | None:
@@ -87,21 +89,14 @@ def is_proportional(rule: Element, measured: Collection[str]) -> bool:
 
 def ban(element: Element, cases: list[Condition | str], unit: str, result: Translation) -> None:
     """Keep a unit off the nodes to which any of the cases applies."""
-    result.say(unit, "HealthCheck", "synodctl", "check-attribute")
     for case in cases:
         if isinstance(case, str):
             result.say(unit, "Where", str(_defined(case)))
-            result.say(unit, "HealthCheck", str(_defined(case)))
+            hint = f"a missing {case} keeps {unit} from starting, but does not stop it"
+            result.change(element, f"location {element.id}", hint)
         else:
             result.say(unit, "Prefer", f"{case}:-INFINITY")
-            result.say(unit, "HealthCheck", f"!{case}")
-    # A single check may fail because the agent restarts.
-    result.say(unit, "HealthCheckThreshold", "2")
-    what = f"location {element.id}"
-    if "OnUnitFailure" in result.units[unit]:
-        result.leave(element, what, f"a health check moves {unit} only if you remove OnUnitFailure=", [unit])
-    else:
-        result.change(element, what, f"{unit} leaves a node 10 to 20 s later, which counts as a failure")
+    result.tick(*element.walk())
 
 
 def _defined(name: str) -> Condition:

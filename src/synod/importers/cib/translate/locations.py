@@ -54,7 +54,8 @@ def translate_locations(loaded: Loaded, nodes: Nodes, measured: set[str], result
             elif rule and is_plain and (terms := _measured_terms(rule, measured)):
                 for unit, term in product(heads, terms):
                     sums[unit].terms[term] = add(sums[unit].terms.get(term, 0), terms[term])
-                    result.change(element, f"location {element.id}", "a new score moves no running unit")
+                    hint = "a new score moves a running unit only with Failback=yes"
+                    result.change(element, f"location {element.id}", hint)
             elif heads:
                 _add(element, rule, location, nodes, sums, result)
     for unit in result.units:
@@ -104,7 +105,7 @@ def _add(
     if unset := [name for name in tested if name not in nodes.permanent and not name.startswith("#")]:
         hint = f"the node attribute {unset[0]} is transient or not set"
         if is_ban:
-            result.leave(element, what, f"{hint}, so write Where= and HealthCheck= for it", units)
+            result.leave(element, what, f"{hint}, so write Where= and a NodeCheck= for it", units)
             return
         result.change(element, what, hint)
     if rule and condition:
