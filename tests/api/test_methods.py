@@ -13,7 +13,7 @@ ADMITTED = {
     Access.ANYONE: "status metrics quorum bounds show why history "
     "list-nodes list-units list-dependencies list-sites list-tickets list-locks",
     Access.POLKIT: "start stop restart move reset-failed drain undrain set-attribute ticket "
-    "pause resume acknowledge",
+    "start-together pause resume acknowledge",
     Access.BUS: "snapshot wait-change public-state events inhibit acknowledge-fencing lock lock-holder",
     Access.GROUPS: "group-view group-commit",
 }
@@ -38,6 +38,12 @@ def test_a_record_names_only_parameters_of_its_method_and_no_token() -> None:
         ("move", {"unit": "a.mount", "node": None, "wait": True}, "units", [{"unit": "a.mount"}]),
         ("reset-failed", {"units": []}, "units", [{}]),
         ("reset-failed", {"units": ["a.path", "b.path"]}, "units", [{"unit": "a.path"}, {"unit": "b.path"}]),
+        (
+            "start-together",
+            {"units": ["a.path", "b.path"]},
+            "units",
+            [{"unit": "a.path", "verb": "start"}, {"unit": "b.path", "verb": "start"}],
+        ),
         ("set-attribute", {"node": "a", "name": "rack"}, "nodes", [{"node": "a", "attribute": "rack"}]),
         ("ticket", {"ticket": "t", "verb": "grant"}, "tickets", [{"ticket": "t", "verb": "grant"}]),
     ],

@@ -143,8 +143,9 @@ GOLDEN: list[tuple[Command, str]] = [
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
         SetDesired(unit=DB, desired=Desired.STARTED, node=A, grants=(NewGrant(unit=DB, instance=0, node=B),),
-             applied=7),
-        "9b09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007a0",
+             applied=7, along=(X,)),
+        "9c09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007a0"
+        "91a9782e73657276696365",
     ),
     (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (
@@ -267,6 +268,11 @@ OLDER: list[tuple[Command, str]] = [
         "9407a1619294aa64622e73657276696365dc0030aa64622e7365727669636591a9782e736572766963659090"
         "9090909090c0ce055d4a80909090010003ce23c34600c390909090909090909090c2909090909090"
         "9090c3c290c3c3a77265636f766572c200c2c2c3a094ab7765622e73657276696365c0c2a0c3",
+    ),
+    (
+        SetDesired(unit=DB, desired=Desired.STARTED, node=A, grants=(NewGrant(unit=DB, instance=0, node=B),),
+             applied=7),
+        "9b09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007a0",
     ),
     (
         SetDesired(unit=DB, desired=Desired.STARTED, node=A, revision=7, only_if_absent=True),

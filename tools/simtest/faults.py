@@ -23,6 +23,7 @@ from synod.engine.protocol.requests import (
     PropertyRequest,
     RestartUnits,
     RoleRequest,
+    StartTogether,
     StartUnits,
     StopUnits,
     TicketRequest,
@@ -248,7 +249,12 @@ def _move(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
 
 
 def _start_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
-    world.synodctl(machine.name, StartUnits(unit=fault.unit, is_waiting=fault.amount < 500))
+    rng = Rng("along", fault.unit, fault.amount)
+    along = tuple(unit for unit in world.specs if unit != fault.unit and rng.chance(0.3))
+    if along and fault.amount >= 750:
+        world.synodctl(machine.name, StartTogether(unit=fault.unit, along=along))
+    else:
+        world.synodctl(machine.name, StartUnits(unit=fault.unit, is_waiting=fault.amount < 500))
 
 
 def _stop_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> None:

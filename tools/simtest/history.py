@@ -19,6 +19,7 @@ from synod.engine.protocol.requests import (
     PauseAll,
     Request,
     RestartUnits,
+    StartTogether,
     StartUnits,
     StopUnits,
     TicketRequest,
@@ -161,6 +162,11 @@ class History(Checker):
         match request:
             case StartUnits(unit=unit):
                 return self._start(unit)
+            case StartTogether(unit=unit, along=along):
+                starts = [self._start(name) for name in (unit, *along)]
+                return [one for sure, _ in starts for one in sure], [
+                    one for _, rest in starts for one in rest
+                ]
             case RestartUnits(unit=unit):
                 return [], self._restart(unit)
             case StopUnits(unit=unit):

@@ -53,6 +53,11 @@ manage_tickets: Final = partial(_manage, "org.synod1.manage-tickets")
 manage_cluster: Final = partial(_manage, "org.synod1.manage-cluster")
 
 
+def start_units(_: str, params: Mapping[str, Any]) -> Permissions:
+    """Return the permissions for a start of several units, which are those for a start of each."""
+    return manage_units("start", params)
+
+
 def take_lock(_: str, params: LockParams) -> Permissions:
     """Return the permission for a lock."""
     action = "org.synod1.lock-advisory" if params["is_advisory"] else "org.synod1.lock"

@@ -17,6 +17,7 @@ from synod.api.access import (
     manage_nodes,
     manage_tickets,
     manage_units,
+    start_units,
     take_lock,
 )
 from synod.api.parameters import NoParams
@@ -93,6 +94,7 @@ BOUNDS: Final = Method("bounds", NoParams, list[replies.UnitBounds], Access.ANYO
 SHOW: Final = Method("show", parameters.UnitParams, replies.UnitDetails, Access.ANYONE)
 WHY: Final = Method("why", parameters.UnitParams, replies.Explanation, Access.ANYONE)
 START: Final = Method("start", parameters.JobParams, None, Access.POLKIT, manage_units)
+START_TOGETHER: Final = Method("start-together", parameters.TogetherParams, None, Access.POLKIT, start_units)
 STOP: Final = Method("stop", parameters.JobParams, None, Access.POLKIT, manage_units)
 """A start or a stop needs no record, because SetDesired has the user."""
 RESTART: Final = Method(

@@ -67,6 +67,12 @@ class UnitsParams(TypedDict):
     units: NotRequired[Units]
 
 
+class TogetherParams(TypedDict):
+    """Units that are started by a single log entry."""
+
+    units: Units
+
+
 class JobParams(UnitParams):
     """With ``wait``, the reply comes when the unit has reached its state, and not at the commit."""
 

@@ -44,6 +44,7 @@ from synod.engine.protocol.requests import (
     RestartUnits,
     RoleRequest,
     SiteRequest,
+    StartTogether,
     StartUnits,
     StopUnits,
     TicketRequest,
@@ -52,8 +53,10 @@ from synod.engine.protocol.requests import (
 from synod.model.commands import (
     AdoptSpec,
     CloseLog,
+    Desired,
     Pause,
     RevokeToken,
+    SetDesired,
     SetProperty,
     SetTicket,
 )
@@ -111,6 +114,9 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             view.outbox.put(Reply(client=client, status=ExitStatus.NO_SUCH_UNIT, text=text))
         case StartUnits() | StopUnits():
             components.start_requests.handle(client, request)
+        case StartTogether(unit=unit, along=along, user=user):
+            together = SetDesired(unit=unit, desired=Desired.STARTED, node=view.me, user=user, along=along)
+            administration.commit(client, together)
         case RestartUnits(is_rolling=True):
             components.rolling.handle(client, request.unit)
         case RestartUnits():

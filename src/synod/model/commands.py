@@ -376,6 +376,8 @@ class SetDesired:
     applied: int | None = None
     user: str = ""
     """Who has asked through synodctl or org.synod1, for the history. systemd names no user for its jobs."""
+    along: tuple[UnitName, ...] = field(default=(), metadata={SINCE: 2})
+    """Further units of a start, so that one plan places them all. If any is refused, none is started."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -666,7 +666,7 @@ class ClusterState:
         if command.desired is Desired.STOPPED:
             transaction.request_stop(command.unit, is_canceled=command.is_canceled)
             row.may_be_pulled_in |= command.only_if_unneeded and self.level >= PROVIDERS_LEVEL
-        elif refusal := transaction.start(command.unit, is_patient=command.only_if_absent):
+        elif refusal := self._start(transaction, command):
             return Change(refusal=refusal)
         elif self.level >= REQUEST_LEVEL:
             for started in map(self.rows.__getitem__, transaction.touched):
@@ -676,6 +676,14 @@ class ClusterState:
         grants = command.grants if command.applied == self.applied else ()
         granted = give(self.rows, self.nodes, grants, index)
         return Change(units=tuple(dict.fromkeys((*transaction.touched, *granted))))
+
+    def _start(self, transaction: Transaction, command: SetDesired) -> str:
+        if not command.along:
+            return transaction.start(command.unit, is_patient=command.only_if_absent)
+        for unit in command.along:
+            if unit not in self.rows or self.rows[unit].spec is None:
+                return self.absence(unit)
+        return transaction.start_together((command.unit, *command.along))
 
     def _restore_desired(self, command: RestoreDesired, index: int) -> Change:
         transaction = self._transaction(index)

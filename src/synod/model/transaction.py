@@ -206,6 +206,22 @@ class Transaction:
         self.stop_conflicts(units)
         return refusal
 
+    def start_together(self, units: Iterable[UnitName]) -> str:
+        """Like start() for each unit. If any cannot start, or two conflict, only return the reason."""
+        reached: dict[UnitName, None] = {}
+        for unit in units:
+            found, refusal = self._agree(unit, is_patient=False)
+            if refusal:
+                return refusal
+            reached |= found
+        for name in reached:
+            for other in self._edges.conflicts.get(name, ()):
+                if other in reached:
+                    return f"{name} conflicts with {other}, and the request would start both"
+        self.set_started(reached)
+        self.stop_conflicts(reached)
+        return ""
+
     def set_started(self, units: Collection[UnitName]) -> None:
         """Set the desired state of exactly these units to started."""
         for name in units:

@@ -47,7 +47,8 @@ class Imported:
         self._data = json.loads(self.printed)
         self.files = {name: (root / name).read_text() for name in self._data["files"]}
         self.commands: list[str] = self._data["commands"]
-        self.started = [one.split()[2] for one in self.commands if one.startswith("synodctl start")]
+        starts = [one.split()[2:] for one in self.commands if one.startswith("synodctl start")]
+        (self.started,) = starts or [[]]
         findings = json.loads(_call("verify", "--json=short", status=int(bool(error))))
         assert {one["code"] for one in findings if one["severity"] == "error"} == {error} - {""}
 

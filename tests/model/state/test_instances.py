@@ -66,6 +66,12 @@ def test_the_last_report_removes_all_that_the_state_has_of_a_stopped_instance(lo
     assert "job@" not in repr(log.state)
 
 
+def test_the_history_has_a_request_for_each_unit_of_a_start(log: Log) -> None:
+    command = SetDesired(unit=DB, desired=Desired.STARTED, node=A, along=(JOB,))
+    found = Causes().explain(log.state, command, log.add(command), ())
+    assert [event.text for event, _ in found] == [f"start {DB}", f"start {JOB}"]
+
+
 def test_the_causes_of_the_history_forget_it_too(log: Log) -> None:
     causes = Causes()
     requests = (SetDesired(unit=JOB, desired=one, node=A) for one in (Desired.STARTED, Desired.STOPPED))

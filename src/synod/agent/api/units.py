@@ -17,6 +17,7 @@ from synod.api.parameters import (
     NodeCheckParams,
     NoParams,
     RestartParams,
+    TogetherParams,
     UnitParams,
     UnitsParams,
 )
@@ -29,7 +30,7 @@ from synod.api.replies import (
     UnitInfo,
     WatchedMount,
 )
-from synod.base.errors import NoSuchObjectError
+from synod.base.errors import NoSuchObjectError, UsageError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol import requests
 from synod.engine.status import cluster as views
@@ -97,6 +98,18 @@ async def start(call: Call, params: JobParams) -> Pending[None]:
     unit = await _introduced(call, params)
     await call.agent.know(unit)
     return call.submit(requests.StartUnits(unit=unit, is_waiting=params.get("wait", False), user=call.user))
+
+
+@serves(methods.START_TOGETHER)
+async def start_together(call: Call, params: TogetherParams) -> Pending[None]:
+    """Start all of some units, or none. Raises UsageError."""
+    units = tuple(map(UnitName, params["units"]))
+    if not units:
+        raise UsageError("'units' is empty; name at least one unit")
+    await call.member.unit_names.introduce(units)
+    for unit in units:
+        await call.agent.know(unit)
+    return call.submit(requests.StartTogether(unit=units[0], along=units[1:], user=call.user))
 
 
 @serves(methods.STOP)

@@ -12,10 +12,18 @@ import click
 from synod.api import methods
 from synod.api.client import AgentError
 from synod.api.methods import Method
-from synod.api.parameters import AdoptParams, JobParams, MoveParams, RestartParams, UnitParams
+from synod.api.parameters import (
+    AdoptParams,
+    JobParams,
+    MoveParams,
+    RestartParams,
+    TogetherParams,
+    UnitParams,
+)
 from synod.api.reasons import NAMES_MAX, first_names, without_subject
 from synod.api.replies import UnitBounds, UnitInfo, is_shared
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
+from synod.base.exits import ExitStatus
 from synod.base.usec import Usec, format_span
 from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
@@ -83,6 +91,15 @@ def show(session: Session, unit: str) -> None:
 @pass_session
 def start(session: Session, units: tuple[str, ...], wait: bool) -> int:
     """Start units, and the units that they require, on the nodes that the cluster chooses."""
+    if len(set(units)) > 1 and not wait:
+        try:
+            session.change(methods.START_TOGETHER, TogetherParams(units=list(dict.fromkeys(units))))
+        except AgentError as error:
+            # Nothing has changed. Separate requests tell which units are refused, and start the others.
+            if error.status in (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.TIMEOUT):
+                raise
+        else:
+            return 0
     return _change_each(
         session, methods.START, [JobParams(unit=unit, wait=wait) for unit in units], waits=wait
     )

@@ -103,7 +103,8 @@ class Proposals:
         """Propose a command and return the proposal's number. ``settled`` receives the outcome."""
         self._sequence += 1
         if isinstance(command, SetDesired):
-            self._desired[command.unit] = (self._sequence, command.desired)
+            for unit in (command.unit, *command.along):
+                self._desired[unit] = (self._sequence, command.desired)
         proposal = self._pending[self._sequence] = _Pending(
             command,
             encode_command(command),

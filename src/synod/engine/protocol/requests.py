@@ -176,6 +176,15 @@ class StartUnits:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StartTogether:
+    """``synodctl start UNIT ALONG...``, as a single entry. After a refusal, no unit has been started."""
+
+    unit: UnitName
+    along: tuple[UnitName, ...]
+    user: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StopUnits:
     """``synodctl stop UNIT``. With ``is_waiting`` the reply comes when no instance runs."""
 
@@ -390,6 +399,7 @@ Request = (
     | Admit
     | Commit
     | StartUnits
+    | StartTogether
     | StopUnits
     | RestartUnits
     | MoveTo

@@ -16,6 +16,7 @@ from synod.model.commands import Change, Command, Desired, NodeState
 from synod.model.events.records import Event, EventKind
 from synod.model.rows import Row, barred
 from synod.model.state import ClusterState
+from synod.model.transaction import pulled_in
 from synod.model.unit_state import AUTO_RESTART
 
 REQUEST: Final = "request"
@@ -129,11 +130,15 @@ class Causes:
         elif isinstance(command, commands.SetDesired):
             verb = "start" if command.desired is Desired.STARTED else "stop"
             own = _request_cause(command)
-            cause = Cause(CauseKind.REQUEST.encode(verb, command.unit), own.requester)
+            named = (command.unit, *(command.along if verb == "start" else ()))
+            origins = {unit: name for name in named[1:] for unit in pulled_in(state.rows, name)}
+            origins |= {name: name for name in named}
             for unit in change.units:
                 if unit in state.rows and state.rows[unit].revision == state.applied:
-                    self._requests[unit] = _Dated(state.applied, cause)
-            yield Event(kind=REQUEST, unit=command.unit, reason=verb, text=f"{verb} {command.unit}"), own
+                    text = CauseKind.REQUEST.encode(verb, origins.get(unit, command.unit))
+                    self._requests[unit] = _Dated(state.applied, Cause(text, own.requester))
+            for name in named:
+                yield Event(kind=REQUEST, unit=name, reason=verb, text=f"{verb} {name}"), own
 
     def _cause(self, state: ClusterState, command: Command, event: Event) -> Cause:
         if event.kind == EventKind.NODE_FENCED and isinstance(command, commands.Fenced):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Writes the commands that start the units.
+"""Writes the command that starts the units. It is a single request, so that one plan places them all.
 
-A start pulls in the required units. So a unit gets no command if that would start a unit that has to stay
+A start pulls in the required units. So a unit is left out if that would start a unit that has to stay
 down, because Pacemaker keeps it stopped or because it is incomplete.
 """
 
@@ -17,19 +17,21 @@ NEEDS: Final = ("Requires", "RequiresAny", "ColocateWith")
 
 def add_starts(result: Translation) -> None:
     """Add the commands. The start of a unit that has to wait for the administrator becomes a comment."""
-    enables, starts = [], []
+    enables, starts, comments = [], [], []
     down = result.stopped | result.incomplete_units
     for unit, origin in result.origins.items():
         if unit in result.stopped:
             continue
-        command = shlex.join(["synodctl", "start", unit])
         needed = result.reach(unit, *NEEDS) if down else {}
         if obstacle := next((name for name in needed if name in down), ""):
             state = "stays stopped" if obstacle in result.stopped else "is incomplete"
-            starts.append(f"# {command}  # {'it' if obstacle == unit else obstacle} {state}")
+            command = shlex.join(["synodctl", "start", unit])
+            comments.append(f"# {command}  # {'it' if obstacle == unit else obstacle} {state}")
             continue
-        starts.append(command)
+        starts.append(unit)
         # Pacemaker needs its services disabled, and a package does not start those after an upgrade.
         if origin.get("class") in PACKAGED and unit.endswith(".service") and "@" not in unit:
             enables.append(shlex.join(["systemctl", "enable", unit]))
-    result.commands += [*enables, *starts]
+    result.commands += enables
+    result.commands += [shlex.join(["synodctl", "start", *starts])] if starts else []
+    result.commands += comments
