@@ -159,7 +159,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "log": ("synod.cli.verbs.log:log", "Inspect the cluster's log, or migrate it to or from etcd."),
     "import": (
-        "synod.cli.verbs.files.imports:take_over",
+        "synod.cli.verbs.imports.command:take_over",
         "Import the configuration of another cluster manager.",
     ),
     "handover": (

@@ -25,12 +25,19 @@ class Result:
     commands: list[str] = field(default_factory=list)
     changed: list[Remark] = field(default_factory=list)
     dropped: list[Remark] = field(default_factory=list)
+    differs: list[Remark] = field(default_factory=list)
+    """Where the simulated units do not run as the source's resources would; see comparison.py."""
     incomplete: list[Remark] = field(default_factory=list)
     """What the administrator has to write or to decide."""
 
     def report(self) -> dict[str, list[Remark]]:
         """Return the remarks by their kind. The most important kind is last."""
-        return {"changed": self.changed, "dropped": self.dropped, "incomplete": self.incomplete}
+        return {
+            "changed": self.changed,
+            "dropped": self.dropped,
+            "differs": self.differs,
+            "incomplete": self.incomplete,
+        }
 
     def normalize(self) -> None:
         """Remove repeated commands and remarks, and sort the remarks by position."""

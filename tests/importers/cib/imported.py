@@ -2,6 +2,7 @@
 """Builds small CIBs, imports them, and checks each result with ``synodctl verify``."""
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
 from xml.sax.saxutils import quoteattr
 
@@ -10,6 +11,7 @@ from click.testing import CliRunner
 from synod.cli.main import synodctl
 
 NODES = "".join(f'<node id="{name}" uname="{name}"/>' for name in ("n1", "n2", "n3"))
+PAIR = NODES.rpartition("<node")[0]
 
 
 def pairs(values: dict[str, str], tag: str = "instance_attributes") -> str:
@@ -27,6 +29,13 @@ def primitive(name: str, agent: str, inner: str = "", /, **parameters: str) -> s
     return f'<primitive id="{name}" {kind} type="{agent}">{pairs(parameters)}{inner}</primitive>\n'
 
 
+def properties(**values: str) -> str:
+    options = pairs(
+        {name.replace("_", "-"): value for name, value in values.items()}, "cluster_property_set"
+    )
+    return f"<crm_config>{options}</crm_config>"
+
+
 def services(*names: str) -> str:
     return "".join(f'<primitive id="{name}" class="systemd" type="{name}"/>\n' for name in names)
 
@@ -41,9 +50,11 @@ def cib(resources: str, constraints: str = "", nodes: str = NODES, more: str = "
 class Imported:
     """The result of an import into ``root``, in which verify has found no error but ``error``."""
 
-    def __init__(self, root: Path, text: str, error: str = "") -> None:
+    def __init__(
+        self, root: Path, text: str, error: str = "", options: Sequence[str] = ("--no-simulation",)
+    ) -> None:
         (path := root.parent / "cib.xml").write_text(text)
-        self.printed = _call("import", "cib", str(path), "--to", str(root), "--json=short")
+        self.printed = _call("import", "cib", str(path), "--to", str(root), "--json=short", *options)
         self._data = json.loads(self.printed)
         self.files = {name: (root / name).read_text() for name in self._data["files"]}
         self.commands: list[str] = self._data["commands"]

@@ -7,7 +7,7 @@ import pytest
 
 from synod.base.exits import ExitStatus
 from synod.cli.main import run
-from tests.importers.cib.imported import NODES, Imported, cib, pairs, primitive, services
+from tests.importers.cib.imported import NODES, Imported, cib, meta, pairs, primitive, services
 
 PLACING = ("Nodes=", "AvoidNodes=", "Prefer", "ColocateWith=", "SeparateFrom=")
 ORDERING = ("After", "Requires", "Serialize")
@@ -187,6 +187,7 @@ def test_other_orders(root: Path, order: str, lines: list[str]) -> None:
     "constraint",
     [
         ban('attribute="pingd" operation="not_defined"'),
+        ban('attribute="#is_dc" operation="eq" value="false"'),
         beside("-INFINITY", 'node-attribute="rack"'),
         beside("INFINITY").replace('"b"', '"box"'),
         '<rsc_order id="o" first="box" then="a"/>',
@@ -207,3 +208,31 @@ def test_a_ticket_of_booth_for_a_role(root: Path) -> None:
     assert [found.lines(unit, "Ticket") for unit in ("synod-ocf@db.service", ROLE)] == [[], ["Ticket=t"]]
     assert "booth" in found.remarks("incomplete")["ticket t"]
     assert not [command for command in found.commands if "grant" in command]
+
+
+@pytest.mark.parametrize(("policy", "lines"), [("stop", ["Ticket=t"]), ("fence", [])])
+def test_a_ticket_of_a_role_can_stop_the_whole_resource(root: Path, policy: str, lines: list[str]) -> None:
+    constraint = f'<rsc_ticket id="c" rsc="m" rsc-role="Master" ticket="t" loss-policy="{policy}"/>'
+    assert Imported(root, cib(PROMOTABLE, constraint)).lines("synod-ocf@db.service", "Ticket") == lines
+
+
+def test_separated_units_are_ranked_along_a_chain_but_not_in_a_cycle(root: Path) -> None:
+    constraints = "".join(
+        f'<rsc_colocation id="{ours}" rsc="{ours}" with-rsc="{theirs}" score="-INFINITY"/>'
+        for ours, theirs in ("ab", "bc", "de", "ed")
+    )
+    found = Imported(root, cib(services(*"abcde"), constraints))
+    priorities = [found.lines(f"{name}.service", "Priority") for name in "abcde"]
+    assert priorities == [["Priority=-2"], ["Priority=-1"], [], [], []]
+
+
+@pytest.mark.parametrize("is_banned", [False, True])
+def test_interleaved_clones_follow_a_clone_that_a_node_may_not_run(root: Path, is_banned: bool) -> None:
+    clones = "".join(
+        f'<clone id="k{name}">{meta(interleave="true")}{services(name)}</clone>' for name in "abc"
+    )
+    orders = '<rsc_order id="o" first="kb" then="kc"/><rsc_order id="p" first="ka" then="kb"/>'
+    location = '<rsc_location id="l" rsc="ka" node="n1" score="-INFINITY"/>' * is_banned
+    found = Imported(root, cib(clones, orders + location))
+    partners = [line for name in "abc" for line in found.lines(f"{name}.service", "ColocateWith")]
+    assert partners == (["ColocateWith=a.service", "ColocateWith=b.service"] if is_banned else [])

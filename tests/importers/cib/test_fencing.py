@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.importers.cib.imported import Imported, cib, meta, primitive
+from tests.importers.cib.imported import Imported, cib, meta, primitive, properties
 
 BMC = primitive("bmc", "fence_ipmilan", ipaddr="b", pcmk_host_map="n1:unused", action="off", delay="5")
 PDU_A = primitive("a", "fence_apc", ip="a", pcmk_host_map="n1:1;n2:2,3", pcmk_reboot_timeout="1min")
@@ -128,3 +128,10 @@ def test_fence_scsi_with_unfencing(root: Path) -> None:
     assert "systemctl enable --now synod-fence-disk.service" in found.commands
     assert "watchdog device" in found.remarks("changed")["fence device d"]
     assert ["key_value" in what for what in found.remarks("dropped")] == [True]
+
+
+@pytest.mark.parametrize(("own", "seconds"), [({}, 144), ({"pcmk_reboot_timeout": "30"}, 30)])
+def test_the_clusters_timeout_is_the_default(root: Path, own: dict[str, str], seconds: int) -> None:
+    device = primitive("pdu", "fence_apc", ip="a", **own)
+    found = Imported(root, cib(device, more=properties(stonith_timeout="144s")))
+    assert (found.lines("pdu.fence", "Timeout"), found.remarks("dropped")) == ([f"TimeoutSec={seconds}"], {})

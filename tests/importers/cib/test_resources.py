@@ -32,6 +32,7 @@ def test_an_agent_keeps_its_parameters_and_operations(root: Path) -> None:
         "TimeoutStartSec=120",
         "TimeoutStopSec=1",
         "[X-Synod]",
+        "OnQuorumLoss=stop",
         "OnStopFailure=fence",
     ]
     assert list(found.remarks("dropped")) == ["r: operation monitor"]
@@ -168,7 +169,7 @@ def test_a_promotable_resource(root: Path) -> None:
         "[X-Synod]",
         "Instances=all",
     ]
-    assert found.lines(ROLE) == ["[X-Synod]", "Instances=2", "OnStopFailure=fence"]
+    assert found.lines(ROLE) == ["[X-Synod]", "Instances=2", "OnQuorumLoss=stop", "OnStopFailure=fence"]
     assert (found.started, found.remarks("dropped")) == ([OCF, ROLE], {})
 
 
@@ -260,3 +261,18 @@ def test_no_command_pulls_in_what_pacemaker_would_not_start(root: Path, setting:
     resources = f'<clone id="c">{meta(**setting)}{services("db")}</clone>{services("web")}'
     found = Imported(root, cib(resources, '<rsc_order id="o" first="c" then="web"/>'))
     assert found.commands == ["# synodctl start web.service  # db.service stays stopped"]
+
+
+def test_a_service_keeps_its_timeouts(root: Path) -> None:
+    start = '<operations><op id="s" name="start" interval="0" timeout="10min"/></operations>'
+    defaults = f"<op_defaults>{meta(timeout='45s')}</op_defaults>"
+    found = Imported(
+        root, cib(f'<primitive id="a" class="systemd" type="a">{start}</primitive>', more=defaults)
+    )
+    assert found.lines("a.service")[:3] == ["[Service]", "TimeoutStartSec=600", "TimeoutStopSec=45"]
+    assert not found.remarks("dropped")
+
+
+def test_a_guest_node_is_incomplete(root: Path) -> None:
+    found = Imported(root, cib(primitive("r", "Dummy", meta(remote_node="guest"))))
+    assert (list(found.remarks("incomplete")), found.started) == (["remote node guest"], [OCF])

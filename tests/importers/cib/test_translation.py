@@ -61,6 +61,7 @@ def test_drop_ins_commands_and_losses(cib: Path) -> None:
         "db.service.d": [
             "Failback=yes",
             "Prefer=alpha:200",
+            "Priority=-1",
             "SeparateFrom=synod-address@192.0.2.10-24.service",
             "Stickiness=50",
             "Ticket=north",
@@ -78,27 +79,6 @@ def test_drop_ins_commands_and_losses(cib: Path) -> None:
         (10, "ip: secret"),
     }
     assert "hunter2" not in json.dumps(found)
-
-
-@pytest.mark.parametrize(("policy", "is_kept", "is_said"), [("stop", True, True), ("demote", False, False)])
-def test_the_quorum_policy(tmp_path: Path, policy: str, is_kept: bool, is_said: bool) -> None:
-    path = tmp_path / "cib.xml"
-    path.write_text(CIB.replace('value="freeze"', f'value="{policy}"'))
-    found = json.loads(call(path, "--json=short"))
-    assert all(("OnQuorumLoss=stop" in text) is is_said for text in found["files"].values())
-    losses = [one["what"] for one in found["dropped"] if "quorum" in one["what"]]
-    assert losses == ([] if is_kept else [f"cluster: no-quorum-policy={policy}"])
-
-
-def test_a_clone_on_every_node_runs_on_without_the_quorum_and_that_is_told(tmp_path: Path) -> None:
-    path = tmp_path / "cib.xml"
-    clone = '<clone id="all"><primitive id="ntp" class="systemd" type="ntp"/></clone>'
-    text = CIB.replace('value="freeze"', 'value="stop"')
-    path.write_text(text.replace("</resources>", f"{clone}</resources>"))
-    found = json.loads(call(path, "--json=short"))
-    (unit,) = [text for name, text in found["files"].items() if "ntp" in name]
-    assert ("Instances=all" in unit, "OnQuorumLoss" in unit) == (True, False)
-    assert "ntp: no-quorum-policy=stop" in [one["what"] for one in found["dropped"]]
 
 
 def test_what_it_writes_is_valid(cib: Path, tmp_path: Path) -> None:

@@ -46,7 +46,7 @@ def test_the_linter_has_nothing_against_what_it_writes(tmp_path: Path) -> None:
 
 def test_json() -> None:
     found = json.loads(call(SHOP, "--json=short"))
-    assert set(found) == {"files", "commands", "changed", "dropped", "incomplete"}
+    assert set(found) == {"files", "commands", "changed", "dropped", "differs", "incomplete"}
     assert {"file", "line", "what", "hint"} == set(found["dropped"][0])
 
 

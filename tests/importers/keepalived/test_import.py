@@ -50,7 +50,7 @@ def imported(text: str) -> str:
 
 
 def test_golden(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run([*IMPORT, *PAIR]) == 0
+    assert run([*IMPORT, *PAIR, "--quiet"]) == 0
     found = "".join(capsys.readouterr()).replace(f"{EXAMPLE}/", "")
     if os.environ.get("SYNOD_REWRITE"):
         (EXAMPLE / "shop.txt").write_text(found)

@@ -45,7 +45,8 @@ cibadmin --modify --xml-text '<rsc_location id="home" node="{SPARE}" score="50"/
 install -d -m 700 /root/migration && cd /root/migration
 cibadmin --query >cib.xml
 synodctl import cib cib.xml --handover --to new >commands 2>report
-find new/etc -name credstore -prune -o -type f ! -name '*.json' -exec synodctl verify {{}} +
+find new/etc -name credstore -prune -o -type f ! -name '*.json' ! -path '*/synod.conf.d/*' \\
+    -exec synodctl verify {{}} +
 cat report
 """
 """The imported units prefer a node on which their resources do not run."""

@@ -16,6 +16,7 @@ from typing import Final
 
 from synod.config.secrets import has_password
 from synod.config.terms import parse_command
+from synod.importers.keepalived.forecast import Election, Translation
 from synod.importers.keepalived.routers import Check, Command, Router, interpret
 from synod.importers.keepalived.syntax import read
 from synod.importers.result import Result
@@ -30,12 +31,12 @@ _NO_PROBE: Final = "Environment=SYNOD_PROBE_MSEC=0"
 _SERVICE: Final = ("[Service]", "Type=oneshot", "RemainAfterExit=yes")
 
 
-def translate(files: Mapping[str, Path]) -> Result:
+def translate(files: Mapping[str, Path]) -> Translation:
     """Translate the keepalived.conf of each node. A single file may have the node name "", for all nodes.
 
     Raises ConfigError with the file and line, or OSError if a file cannot be read.
     """
-    result = Result()
+    result = Translation()
     groups: dict[tuple[str, ...], dict[str, Router]] = {}
     holders: dict[str, Router] = {}
     for node, path in files.items():
@@ -53,7 +54,10 @@ def translate(files: Mapping[str, Path]) -> Result:
                         f"at {first.at.file}:{first.at.line}; make the two agree"
                     )
     for routers in groups.values():
-        _Group(routers, result).write()
+        group = _Group(routers, result)
+        group.write()
+        addresses = [f"synod-address@{one}.service" for one in group.first.addresses]
+        result.elections.append(Election(routers=group.routers, units=addresses or [group.target]))
     result.normalize()
     return result
 

@@ -191,6 +191,9 @@ class Resource:
     tolerates_illness: bool = False
     uses_host: bool = False
     """Whether the resource uses the attributes of a guest's host instead of the guest's own."""
+    favoured: frozenset[str] = frozenset()
+    favoured_promoted: frozenset[str] = frozenset()
+    """The nodes that win over others with the same score, for a primitive and for its promotion."""
 
     instances: int = 1
     per_node: int = 1

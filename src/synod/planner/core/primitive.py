@@ -80,14 +80,17 @@ class Primitive(Item):
     def choose(self, prefer: str) -> str:
         """Return the best node, or "" if no node is allowed.
 
-        The highest score wins. Ties go to ``prefer``, then to the current node if the score is positive,
-        then to the place with the fewest members of a spread. best() decides the rest.
+        The highest score wins. Ties go to the favoured nodes, then to ``prefer``, then to the current node
+        if the score is positive, then to the place with the fewest members of a spread. best() decides the
+        rest.
         """
         draft, table = self.draft, self.table
         usable = draft.usable
         top, nodes = draft.tables.leading(table)
         if top < draft.tables.floor:
             return "" if -INFINITY < top < -1 else self._choose_guest()
+        if self.facts.favoured and (favoured := [node for node in nodes if node in self.facts.favoured]):
+            return prefer if prefer in favoured else best(draft, favoured, self.current)
         if prefer in usable and table.get(prefer, -1) >= top:
             return prefer
         current = self.current

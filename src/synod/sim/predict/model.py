@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from synod.base.errors import ConfigError
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.cluster.leader import SINGLE_TIER_NODES_MAX
@@ -31,6 +32,8 @@ JOB_USEC: Final = 100 * USEC_PER_MSEC
 """The assumed time of a start or a stop. It is short, so that a result shows the cluster's own share."""
 FENCE_USEC: Final = 1 * USEC_PER_SEC
 """The assumed time of a fence device: that of a switched power outlet."""
+PROMOTION_SCORE: Final = "1"
+"""The score that every instance of a promotable OCF resource is assumed to report."""
 
 Placement = dict[UnitName, tuple[NodeName, ...]]
 """The sorted nodes on which each unit is active."""
@@ -68,11 +71,14 @@ class ClusterModel:
         }
 
 
-def new_cluster(nodes: Iterable[NodeRow], specs: Sequence[UnitSpec]) -> ClusterModel:
+def new_cluster(
+    nodes: Iterable[NodeRow], specs: Sequence[UnitSpec], requests: Sequence[Command] | None = None
+) -> ClusterModel:
     """Return a cluster in which these units are wanted, as after a boot, but not placed yet.
 
     The nodes must be online, and not only witnesses. The tickets that the units need are granted. A unit
-    in OnFailure= or OnSuccess= of another unit gets no start request.
+    in OnFailure= or OnSuccess= of another unit gets no start request. If there are ``requests``, they
+    replace these grants and starts. Raises ConfigError if one of them is refused.
     """
     rows = {row.name: row for row in nodes}
     state = ClusterState(cluster="simulated", cluster_id="simulated", nodes=rows, level=SUPPORTED_LEVEL)
@@ -80,7 +86,9 @@ def new_cluster(nodes: Iterable[NodeRow], specs: Sequence[UnitSpec]) -> ClusterM
     reports = tuple(SpecReport(unit=spec.unit, spec=spec) for spec in specs)
     handlers = {unit for spec in specs for unit in (*spec.on_failure, *spec.on_success)}
     tickets = sorted({name for spec in specs for name in spec.tickets})
-    commands: list[Command] = [SetTicket(ticket=name, verb=TicketVerb.GRANT, at_usec=0) for name in tickets]
+    commands: list[Command] = [
+        SetTicket(ticket=name, verb=TicketVerb.GRANT, at_usec=0) for name in tickets if requests is None
+    ]
     if len(state.nodes) > SINGLE_TIER_NODES_MAX:
         commands.append(SetMesh(nodes=tuple(sorted(voters))))
     workers = [name for name, row in state.nodes.items() if row.is_worker]
@@ -88,8 +96,11 @@ def new_cluster(nodes: Iterable[NodeRow], specs: Sequence[UnitSpec]) -> ClusterM
     commands += [
         SetDesired(unit=spec.unit, desired=Desired.STARTED, node=voters[0], only_if_absent=True)
         for spec in specs
-        if spec.unit not in handlers
+        if spec.unit not in handlers and requests is None
     ]
     for index, command in enumerate(commands, 1):
         state.apply(command, index)
+    for index, command in enumerate(requests or (), len(commands) + 1):
+        if refusal := state.apply(command, index).refusal:
+            raise ConfigError(f"a command is refused: {refusal}")
     return ClusterModel(state=state, voters=tuple(voters), leader=voters[0])

@@ -86,7 +86,7 @@ def settle(model: ClusterModel) -> tuple[ClusterModel, dict[UnitName, str]]:
         raise NotQuorateError("the nodes that are online have no quorum; see: synodctl quorum")
     settled = replace(model, state=leader.state, voters=leader.log_core.voters, leader=leader.view.me)
     return settled, {
-        unit: _why_down(leader, unit)
+        unit: why_down(leader, unit)
         for unit, nodes in settled.placement.items()
         if not nodes and leader.state.rows[unit].desired is not Desired.STOPPED
     }
@@ -110,7 +110,7 @@ def predict(model: ClusterModel, kind: FailureKind, nodes: tuple[NodeName, ...])
     for unit, old in before.items():
         new, transitions = after[unit], simulation.recorder.transitions.get(unit, [])
         if old and not new:
-            result, reason = Result.STOPS, _why_down(simulation.leader, unit)
+            result, reason = Result.STOPS, why_down(simulation.leader, unit)
         elif new and quorate and set(new).isdisjoint(quorate):
             result, reason = Result.ISOLATED, "it runs only on nodes without the quorum"
         elif new and (missing := _lost_providers(model, unit, before, serving)):
@@ -172,7 +172,8 @@ def _downtime(before: tuple[NodeName, ...], transitions: Sequence[Transition]) -
     return total if active else None
 
 
-def _why_down(leader: Node | None, unit: UnitName) -> str:
+def why_down(leader: Node | None, unit: UnitName) -> str:
+    """Return why a unit is active nowhere, as a clause."""
     if leader is None:
         return "the cluster has no quorum"
     if leader.state.rows[unit].desired is None:

@@ -28,12 +28,12 @@ from synod.early.unit_names import UNIT_TYPES, split_name
 from synod.early.unit_syntax import FILE_BYTES_MAX
 from synod.fence.config import SUFFIX, FenceDevice, parse_device
 from synod.model.attributes import NAME
-from synod.model.commands import NodeState, RequestedRole
+from synod.model.commands import Command, NodeState, RequestedRole
 from synod.model.files.names import is_quadlet, stem_of
 from synod.model.ocf_rules import score_attribute
 from synod.model.rows import NodeRow
 from synod.model.spec import UnitSpec
-from synod.sim.predict.model import ClusterModel, new_cluster
+from synod.sim.predict.model import PROMOTION_SCORE, ClusterModel, new_cluster
 
 NODES_MIN: Final = 3
 """The default size: the smallest cluster that keeps its quorum without a fence device."""
@@ -46,11 +46,12 @@ def read_directory(
     nodes: Sequence[NodeName],
     witnesses: Sequence[NodeName],
     attributes: Sequence[tuple[NodeName, str, str]],
+    requests: Sequence[Command] | None = None,
 ) -> tuple[ClusterModel, list[str]]:
     """Return a cluster whose nodes all have these files, and sentences about what was assumed.
 
     Without ``nodes``, the cluster has the nodes that the files name. ``attributes`` are (node, key, value).
-    Raises ConfigError with the first error in a file, and UsageError.
+    ``requests`` are as for new_cluster(). Raises ConfigError with the first error in a file, and UsageError.
     """
     units, settings = _load(directory)
     specs = [unit.annotation.spec for unit in units if unit.annotation and unit.annotation.spec]
@@ -82,7 +83,7 @@ def read_directory(
         if problem := rows[name].set_attribute(key, value):
             raise UsageError(f"--attribute: {problem}")
     oneshots = frozenset(unit.name for unit in units if unit.is_batch and unit.name.endswith(".service"))
-    model = replace(new_cluster(rows.values(), specs), timing=settings.timing(), oneshots=oneshots)
+    model = replace(new_cluster(rows.values(), specs, requests), timing=settings.timing(), oneshots=oneshots)
     assumptions = {
         "The tickets that units need are granted.": bool(model.state.tickets),
         "Checks of nodes pass, unless --attribute sets them to 0.": any(
@@ -112,7 +113,7 @@ def _promotion_attributes(specs: Sequence[UnitSpec]) -> Iterator[tuple[str, str]
     for spec in specs:
         name = split_name(spec.unit)
         if name.prefix == "synod-ocf-promoted" and name.instance:
-            yield from ((f"ready-{name.instance}", "yes"), (score_attribute(name.instance), "1"))
+            yield from ((f"ready-{name.instance}", "yes"), (score_attribute(name.instance), PROMOTION_SCORE))
 
 
 def _load(directory: Path) -> tuple[list[LoadedUnit], Settings]:

@@ -122,8 +122,14 @@ def _rank(clone: Item) -> None:
 def _compare(one: Item, other: Item) -> int:
     if one.promotion != other.promotion:
         return other.promotion - one.promotion
+    if _is_favoured(one) is not _is_favoured(other):
+        return -1 if _is_favoured(one) else 1
     roles = one.state(now=True), other.state(now=True)
     return roles[1] - roles[0] if roles[0] is not roles[1] else compare(one, other)
+
+
+def _is_favoured(instance: Item) -> bool:
+    return instance.place() in next(instance.leaves(), instance).facts.favoured_promoted
 
 
 def _choose(clone: Item, instance: Item, count: int) -> bool:

@@ -9,16 +9,20 @@ dropped, with their line.
 from typing import Final
 
 from synod.importers.cib.load import Loaded
+from synod.importers.cib.parse.companions import Companion
 from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate import ocf, reactions
-from synod.importers.cib.translate.colocations import translate_colocations
+from synod.importers.cib.translate.booth import translate_booth
+from synod.importers.cib.translate.colocations import pair_instances, translate_colocations
 from synod.importers.cib.translate.connectivity import measured_attributes
+from synod.importers.cib.translate.corosync import translate_corosync
 from synod.importers.cib.translate.fencing import translate_fencing
 from synod.importers.cib.translate.locations import translate_locations
 from synod.importers.cib.translate.machine import Machine
-from synod.importers.cib.translate.nodes import translate_nodes
+from synod.importers.cib.translate.nodes import keep_off_standby, translate_nodes
 from synod.importers.cib.translate.orders import translate_orders
+from synod.importers.cib.translate.quorum import translate_quorum
 from synod.importers.cib.translate.starts import add_starts
 from synod.importers.cib.translate.tickets import translate_tickets
 from synod.importers.cib.translate.translation import Translation
@@ -55,15 +59,17 @@ _OF_EXCLUSIVE_UNITS: Final = (
 """Keys that a per-node unit does not need, because it has no other node to go to."""
 _OF_ROLES: Final = ("Priority", "Manage", "OnStopFailure", "FailureLimit")
 """Keys of a promotable resource that also apply to its promoted role."""
-_QUORUM: Final = "no-quorum-policy"
-_POLICIES: Final = ("freeze", "stop")
-"""The values of no-quorum-policy that OnQuorumLoss= also has."""
 
 
-def translate(loaded: Loaded, machine: Machine) -> Translation:
-    """Translate a whole configuration. Raises ConfigError if nodes or resources share a name."""
+def translate(
+    loaded: Loaded, machine: Machine, corosync: Companion | None = None, booth: Companion | None = None
+) -> Translation:
+    """Translate a whole configuration.
+
+    Raises ConfigError if nodes or resources share a name, or if ``corosync`` or ``booth`` is invalid.
+    """
     translator = _Translator(loaded)
-    translator.run(machine)
+    translator.run(machine, corosync, booth)
     return translator.result
 
 
@@ -74,10 +80,12 @@ class _Translator:
         self.counts_room = loaded.options.tunables.strategy is not Strategy.DEFAULT
         """Whether the placement strategy takes utilization into account."""
 
-    def run(self, machine: Machine) -> None:
+    def run(self, machine: Machine, corosync: Companion | None, booth: Companion | None) -> None:
         """Translate the nodes, the resources, the constraints and the cluster options."""
         loaded, result = self.loaded, self.result
         nodes = translate_nodes(loaded, result, counts_room=self.counts_room)
+        result.nodes = nodes.names
+        votes = translate_corosync(loaded, corosync, result)
         units = Units(loaded, machine, result)
         units.create()
         for unit, one in units.primitives.items():
@@ -91,8 +99,9 @@ class _Translator:
             result.say(unit, "NodeCheck", attribute)
         translate_locations(loaded, nodes, set(measured.values()), result)
         translate_colocations(loaded, result)
+        pair_instances(loaded, result)
         translate_orders(loaded, result)
-        translate_tickets(loaded, result)
+        translate_tickets(loaded, translate_booth(booth, result) if booth else [], result)
         for element in loaded.constraint_elements("rsc_location", "rsc_colocation", "rsc_ticket"):
             if (name := element.get("rsc")) in loaded.names.unknown:
                 result.drop(element, f"constraint {element.id}", f"there is no resource {name}")
@@ -102,9 +111,10 @@ class _Translator:
                 self._count(unit, one.top, len(nodes.names), is_restricted=unit in named)
         for unit in result.units:
             self._end_processes(unit, machine)
-            self._mind_the_quorum(unit)
             self._fail_back(unit)
             self._pull(unit)
+        keep_off_standby(nodes, result)
+        translate_quorum(loaded, votes, result)
         self._describe_cluster()
         add_starts(result)
         result.commands += ["synodctl pause"] if loaded.options.is_on("maintenance-mode") else []
@@ -158,17 +168,9 @@ class _Translator:
     def _end_processes(self, unit: str, machine: Machine) -> None:
         """Override a KillMode= that is an error for an exclusive unit, as in the units of LSB scripts."""
         if self.result.units[unit].get("Instances") != ["all"] and machine.leaves_processes(unit):
-            self.result.sections.setdefault(unit, []).extend(["[Service]", "KillMode=mixed"])
+            lines = self.result.sections.setdefault(unit, [])
+            lines += ["KillMode=mixed"] if "[Service]" in lines else ["[Service]", "KillMode=mixed"]
             self.result.change(self.result.origins[unit], f"KillMode= of {unit}", "it is set to mixed")
-
-    def _mind_the_quorum(self, unit: str) -> None:
-        if self.loaded.options.values.get(_QUORUM, "").casefold() != "stop":
-            return
-        if self.result.units[unit].get("Instances") != ["all"]:
-            self.result.say(unit, "OnQuorumLoss", "stop")
-            return
-        origin = self.result.origins[unit]
-        self.result.drop(origin, f"{origin.id}: {_QUORUM}=stop", "with Instances=all the unit keeps running")
 
     def _react(self, unit: str, one: Configured) -> None:
         for key, value in reactions.keys(one, self.loaded.options):
@@ -191,7 +193,8 @@ class _Translator:
     def _fail_back(self, unit: str) -> None:
         """Set Failback=yes if a preference exceeds the stickiness, since Pacemaker then fails back."""
         keys = self.result.units[unit]
-        affinities = [read_score(term.rpartition(":")[2]) for term in keys.get("Prefer", ())]
+        terms = (term for key in ("Prefer", "PreferWith", "PreferApart") for term in keys.get(key, ()))
+        affinities = [read_score(term.rpartition(":")[2]) for term in terms]
         stickiness = read_score(keys.get("Stickiness", ["0"])[0])
         if max(affinities, default=0) > stickiness:
             self.result.say(unit, "Failback", "yes")
@@ -252,9 +255,8 @@ class _Translator:
         for pair in section.walk() if section is not None else ():
             value = (pair.get("value") or "").casefold()
             is_strategy = pair.get("name") == "placement-strategy" and value in PROPERTIES[STRATEGY]
-            is_policy = pair.get("name") == _QUORUM and value in _POLICIES
             fences = pair.get("name") in ("stonith-enabled", "fencing-enabled") and is_true(value)
-            if is_strategy or is_policy or fences or pair.get("name") in _KEPT:
+            if is_strategy or fences or pair.get("name") in _KEPT:
                 self.result.tick(pair)
         if self.loaded.options.tunables.stops_all:
             self.result.stopped.update(self.result.units)

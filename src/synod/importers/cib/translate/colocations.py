@@ -5,14 +5,21 @@ The scores for two units are added, as in Pacemaker. A constraint on the promote
 to the unit that represents that role.
 """
 
+from contextlib import suppress
+from graphlib import CycleError, TopologicalSorter
 from itertools import product
+from typing import Final
 
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.document import Element
 from synod.importers.cib.translate.translation import Translation
 from synod.model.attributes import INFINITY
-from synod.planner.core.facts import Pair, Role
+from synod.planner.core.facts import Kind, Order, Pair, Role
+from synod.planner.core.order_flags import PULLS
 from synod.planner.core.scores import add
+
+_LIMITS: Final = ("Nodes", "AvoidNodes", "Where", "SeparateFrom")
+"""The keys that keep the instances of a clone off some nodes."""
 
 
 def translate_colocations(loaded: Loaded, result: Translation) -> None:
@@ -29,6 +36,53 @@ def translate_colocations(loaded: Loaded, result: Translation) -> None:
     for (ours, theirs), (score, element) in sums.items():
         if ours != theirs and score:
             _write(element, ours, theirs, score, result)
+    _rank([units for units, (score, _) in sums.items() if score <= -INFINITY], result)
+
+
+def pair_instances(loaded: Loaded, result: Translation) -> None:
+    """Colocate an interleaved clone with each clone that it requires, if some node may lack that one.
+
+    Pacemaker starts an instance only beside an instance of the other clone. If that runs on all nodes, the
+    colocation would change no placement, and only cost the unit its Instances=all.
+    """
+    pending: list[tuple[str, str, bool]] = []
+    for order in (one for one in loaded.cluster.orders if isinstance(one, Order) and one.rules & PULLS):
+        first, then = (loaded.inventory.all[name].facts for name in (order.first, order.then))
+        is_start = order.first_action == order.then_action == "start"
+        if is_start and first.kind is then.kind is Kind.CLONE and then.interleaves and not first.is_unique:
+            heads = result.heads(result.of(then.id), "ColocateWith")
+            tails = result.tails(result.of(first.id), "ColocateWith")
+            pending += [(*pair, first.instances < len(result.nodes)) for pair in product(heads, tails)]
+
+    def is_limited(unit: str) -> bool:
+        return any(key in result.units[one] for one in result.reach(unit, "ColocateWith") for key in _LIMITS)
+
+    # A new colocation passes a limit on to the next clone of a chain.
+    while due := next((one for one in pending if one[2] or is_limited(one[1])), None):
+        pending.remove(due)
+        ours, theirs, _ = due
+        if ours not in result.reach(theirs, "ColocateWith"):
+            result.say(ours, "ColocateWith", theirs)
+
+
+def _rank(separated: list[tuple[str, str]], result: Translation) -> None:
+    """Lower the Priority= of each dependent unit, so that it leaves the last node to its primary.
+
+    Pacemaker places the primary first. Different priorities in the CIB are kept, and a cycle gets none.
+    """
+    given = {unit: int(result.units[unit].get("Priority", ["0"])[0]) for pair in separated for unit in pair}
+    primaries: dict[str, list[str]] = {}
+    for ours, theirs in separated:
+        if given[ours] == given[theirs]:
+            primaries.setdefault(ours, []).append(theirs)
+    ranks, sorter = dict(given), TopologicalSorter(primaries)
+    with suppress(CycleError):  # the units outside the cycle are still sorted
+        sorter.prepare()
+    while ready := sorter.get_ready():
+        sorter.done(*ready)
+        for unit in filter(primaries.__contains__, ready):
+            ranks[unit] = max(min(map(ranks.__getitem__, primaries[unit])) - 1, -INFINITY)
+            result.units[unit]["Priority"] = [str(ranks[unit])]
 
 
 def _write(element: Element, ours: str, theirs: str, score: int, result: Translation) -> None:

@@ -38,6 +38,7 @@ _TRANSLATED: Final = (
     "pcmk_reboot_action",
     "pcmk_off_timeout",
     "pcmk_reboot_timeout",
+    "stonith-timeout",
     "action",
     "port",
     "plug",
@@ -45,6 +46,7 @@ _TRANSLATED: Final = (
 _DELAYS: Final = ("delay", "pcmk_delay_base", "pcmk_delay_max")
 _DISK_AGENTS: Final = {**DISK_AGENTS, "external/sbd": SBD}
 _WATCHDOG_TIMEOUTS: Final = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
+_TIMEOUTS: Final = ("stonith-timeout", "fencing-timeout")
 _NO_OPTIONS: Final = (*RESERVED, *_DELAYS, "priority", "provides", "stonith-timeout")
 """Parameters that are not passed to the fence agent, like those that begin with "pcmk_"."""
 _Level = tuple[str, ...]
@@ -90,6 +92,7 @@ def translate_fencing(loaded: Loaded, machine: Machine, nodes: Nodes, result: Tr
             result.leave(one.element, f"fence device {name} has no file", f"{error}; see synod.fence(5)")
     levels = {node: _levels(loaded, host, node, devices, result) for host, node in nodes.names.items()}
     _write(devices, levels, result)
+    result.fenced_nodes = [node for node in levels if levels[node]]
     if any(levels.values()):
         _translate_proof(loaded, result)
     used = dict.fromkeys(name for ones in levels.values() for level in ones for name in level)
@@ -107,7 +110,9 @@ def _translate_proof(loaded: Loaded, result: Translation) -> None:
     """Demand the proof of a device, as Pacemaker does unless it has a timeout for watchdog fencing."""
     section = loaded.configuration.first("crm_config")
     pairs = [one for one in (section.walk() if section else ()) if one.get("name") in _WATCHDOG_TIMEOUTS]
-    result.tick(*pairs)
+    result.tick(
+        *pairs, *(one for one in (section.walk() if section else ()) if one.get("name") in _TIMEOUTS)
+    )
     if not any(re.match(r"\s*-?0*[1-9]", pair.get("value") or "") for pair in pairs):
         result.commands.append(f"synodctl set-property {FENCE_PROOF}=device")
 
@@ -195,7 +200,8 @@ def _settings(loaded: Loaded, given: Mapping[str, str], metadata: Metadata) -> l
     if action not in ("off", "reboot"):
         raise ValueError("its action is neither off nor reboot")
     lines = [f"Action={action}"] if "on" in metadata.actions else []
-    if seconds := read_msec(given.get(f"pcmk_{asked}_timeout")) // 1000:
+    own = given.get(f"pcmk_{asked}_timeout") or given.get("stonith-timeout")
+    if seconds := (read_msec(own) if own else loaded.options.msec("fencing-timeout")) // 1000:
         lines.append(f"TimeoutSec={seconds}")
     return lines if "status" in metadata.actions else [*lines, "Verify=no"]
 

@@ -102,7 +102,8 @@ def _add(
     is_ban = _is_ban(rule or element)
     condition = _condition(rule, location, nodes) if rule else None
     tested = _attributes(rule) if rule else []
-    if unset := [name for name in tested if name not in nodes.permanent and not name.startswith("#")]:
+    changing = (name for name in tested if name == "#is_dc" or not name.startswith("#"))
+    if unset := [name for name in changing if name not in nodes.permanent]:
         hint = f"the node attribute {unset[0]} is transient or not set"
         if is_ban:
             result.leave(element, what, f"{hint}, so write Where= and a NodeCheck= for it", units)

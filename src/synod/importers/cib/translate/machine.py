@@ -33,6 +33,10 @@ class Machine:
         loaded = replace(load_unit(self.units, unit, Host()), dropins=())
         return loaded.value("Service", "KillMode") in ("process", "none")
 
+    def existing(self, path: str) -> Path | None:
+        """Return the file at a path relative to the root directory, or None if there is none."""
+        return self._root / path if (self._root / path).is_file() else None
+
     def sbd_setting(self, name: str) -> str:
         """Return a variable of sbd's environment file, as Debian or other distributions name it; or ""."""
         for path in ("etc/default/sbd", "etc/sysconfig/sbd"):

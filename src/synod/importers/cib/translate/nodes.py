@@ -3,6 +3,7 @@
 
 import shlex
 from dataclasses import dataclass, field
+from typing import Final
 
 from synod.base.ids import is_node_name
 from synod.config.secrets import is_secret
@@ -11,6 +12,9 @@ from synod.importers.cib.parse.document import Element
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate.translation import Translation
 from synod.model.attributes import assignment_problem
+
+STANDBY: Final = "standby"
+"""The attribute that keeps per-node units off a node in standby, since a drain does not."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -23,6 +27,8 @@ class Nodes:
     """The name in Pacemaker -> the attributes that the commands set."""
     permanent: set[str] = field(default_factory=set)
     """The names of the attributes that the configuration, and not the status, gives to any node."""
+    standby: dict[str, Element] = field(default_factory=dict)
+    """The name in Synod of each node in standby -> the element that says so."""
 
 
 def node_name(host: str) -> str:
@@ -57,12 +63,25 @@ def translate_nodes(loaded: Loaded, result: Translation, *, counts_room: bool) -
     return nodes
 
 
+def keep_off_standby(nodes: Nodes, result: Translation) -> None:
+    """Keep the per-node units off the nodes in standby. The units must have their Instances=."""
+    units = [unit for unit, keys in result.units.items() if keys.get("Instances") == ["all"]]
+    for node, pair in nodes.standby.items() if units else ():
+        result.commands.append(f"synodctl set-attribute {node} {STANDBY} on")
+        hint = f"to end it, run: synodctl undrain {node}; synodctl set-attribute {node} {STANDBY} off"
+        result.change(pair, f"{node}: {STANDBY}", hint)
+        for unit in units:
+            result.say(unit, "Where", f"{STANDBY}!=on")
+
+
 def _set(pair: Element, host: str, nodes: Nodes, result: Translation) -> None:
     name, value, node = pair.get("name") or "", pair.get("value") or "", nodes.names[host]
     nodes.permanent.add(name)
     if name in ("standby", "maintenance"):
         result.commands += [f"synodctl drain {node}"] if is_true(value) else []
         result.tick(pair)
+        if name == STANDBY and is_true(value):
+            nodes.standby[node] = pair
         if name == "maintenance" and is_true(value):
             result.change(pair, f"{host}: maintenance", "the node is drained; stop its resources by hand")
     elif value and not assignment_problem(name, value) and not is_secret(name, value.replace("|", ",")):

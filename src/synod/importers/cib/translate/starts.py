@@ -15,6 +15,11 @@ NEEDS: Final = ("Requires", "RequiresAny", "ColocateWith")
 """The keys that name the units without which a unit does not run."""
 
 
+def startable(result: Translation) -> list[str]:
+    """Return the units that are to be started, including those that have to be completed first."""
+    return [unit for unit in result.origins if result.stopped.isdisjoint(result.reach(unit, *NEEDS))]
+
+
 def add_starts(result: Translation) -> None:
     """Add the commands. The start of a unit that has to wait for the administrator becomes a comment."""
     enables, starts, comments = [], [], []

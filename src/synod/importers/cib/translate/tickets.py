@@ -16,19 +16,29 @@ _OF_BOOTH: Final = ("booth-cfg-name", "owner", "expires")
 """The attributes that booth adds to the state of its tickets."""
 
 
-def translate_tickets(loaded: Loaded, result: Translation) -> None:
-    """Translate all ticket constraints, and add the commands that recreate the states of the tickets."""
+def translate_tickets(loaded: Loaded, of_booth: list[str], result: Translation) -> None:
+    """Translate all ticket constraints, and add the commands that recreate the states of the tickets.
+
+    ``of_booth`` has the tickets in booth.conf.
+    """
+    result.shared_tickets = list(of_booth)
     for element in loaded.constraint_elements("rsc_ticket"):
         for name, word in loaded.constraints.users(element):
             is_role = ROLES.get((word or "").casefold()) is Role.PROMOTED and name in result.primaries
-            for unit in result.of(name, Role.PROMOTED if is_role else Role.UNKNOWN):
+            units = result.of(name, Role.PROMOTED if is_role else Role.UNKNOWN)
+            policy = (element.get("loss-policy") or "").casefold()
+            stops_all = is_role and (
+                policy == "stop" or (policy == "fence" and not loaded.options.tunables.fences)
+            )
+            for unit in (*units, *(result.of(name) if stops_all else ())):
                 _require(element, unit, result)
-            if is_role and element.get("loss-policy") == "stop":
-                result.change(element, f"ticket {element.id}: loss-policy=stop", f"{name} is only demoted")
     for state in (one for section in loaded.status.all("tickets") for one in section.all("ticket_state")):
+        if state.id in of_booth:
+            continue
         if any(map(state.get, _OF_BOOTH)):
             # A local grant never expires, so this site would keep its units when booth moves the ticket.
             hint = "booth manages it, so it is not granted here; share it as in synod-sites(7)"
+            result.shared_tickets.append(state.id)
             result.leave(state, f"ticket {state.id}", hint)
             continue
         # Standby comes first, so that no unit starts.

@@ -21,6 +21,14 @@ class Translation(Result):
 
     file: str
     """The name of the CIB's file."""
+    nodes: dict[str, str] = field(default_factory=dict)
+    """The name of a node in Pacemaker -> its name in Synod."""
+    fenced_nodes: list[str] = field(default_factory=list)
+    """The nodes that get a fence device, by their names in Synod."""
+    has_witness: bool = False
+    """Whether the report asks for a witness."""
+    shared_tickets: list[str] = field(default_factory=list)
+    """The tickets of booth, which no command grants."""
     units: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     """Unit -> key of [X-Synod] -> values."""
     sections: dict[str, list[str]] = field(default_factory=dict)

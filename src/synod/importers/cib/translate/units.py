@@ -8,6 +8,7 @@ from typing import Final
 
 from synod.base.ids import is_unit_name
 from synod.importers.cib.load import Loaded
+from synod.importers.cib.parse.document import Element
 from synod.importers.cib.parse.resources import KINDS, Configured
 from synod.importers.cib.translate import bundles, native, ocf
 from synod.importers.cib.translate.machine import Machine
@@ -45,11 +46,24 @@ class Units:
         for facts in self._loaded.cluster.resources:
             if not facts.is_orphan:
                 self._add(facts)
+        for unit, one in self.primitives.items():
+            self._follow_container(unit, one)
         known = {one.facts.name for one in self._loaded.inventory.all.values() if one.element.line}
         for element in self._loaded.configuration.walk():
             is_reported = id(element) in self._result.used
             if element.tag == "primitive" and element.id not in known and not is_reported:
                 self._result.leave(element, f"resource {element.id}", "write a unit to replace it")
+
+    def _follow_container(self, unit: str, one: Configured) -> None:
+        """Translate the meta attribute ``container``, which implies an order and a colocation."""
+        result = self._result
+        for container in result.of(one.facts.launcher):
+            for key in "Requires", "After", "ColocateWith":
+                result.say(unit, key, container)
+            for pair in (pair for pair in one.element.walk() if pair.get("name") == "container"):
+                result.change(
+                    pair, f"{one.facts.name}: container", f"its failure does not restart {container}"
+                )
 
     def _claim(self, one: Configured) -> str:
         """Return the native unit that stands for the resource's address or directory, or ""."""
@@ -64,10 +78,12 @@ class Units:
         found: list[str] = []
         if facts.kind is Kind.BUNDLE:
             found = self._add_bundle(one)
-        elif facts.is_device or not one.element.line:
-            pass  # see fencing.py; the attributes of a guest's implicit connection are reported as dropped
-        elif facts.is_connection:
-            result.leave(one.element, f"remote node {facts.id}", "join it to the cluster, see synodctl(1)")
+        elif facts.is_connection:  # that of a guest node may be implied by the resource of its machine
+            origin = one.element if one.element.line else self._loaded.inventory.all[facts.launcher].element
+            at = one.element if origin is one.element else Element(origin.tag, {}, line=origin.line)
+            result.leave(at, f"remote node {facts.id}", "join it to the cluster, see synodctl(1)")
+        elif facts.is_device:
+            pass  # see fencing.py
         elif facts.kind is Kind.PRIMITIVE:
             found = self._add_primitive(one)
         elif facts.kind is Kind.GROUP:
@@ -182,7 +198,14 @@ class Units:
             result.tick(*block.children)
             if block.first("rule") is not None:
                 result.change(block, f"{one.facts.name}: rule for parameters", "it was evaluated only once")
+        if one.agent[0] in PACKAGED and unit.endswith(".service"):
+            self._keep_timeouts(one, unit)
         return [unit]
+
+    def _keep_timeouts(self, one: Configured, unit: str) -> None:
+        spans = {task: ocf.timeout_sec(self._loaded, one, task, self._result) for task in ("start", "stop")}
+        if lines := [f"Timeout{task.title()}Sec={seconds}" for task, seconds in spans.items() if seconds]:
+            self._result.sections[unit] = ["[Service]", *lines]
 
     def _name(self, one: Configured) -> str:
         """Return the unit of a resource that has no native unit. The name may be invalid."""

@@ -7,7 +7,7 @@ import pytest
 
 from synod.base.errors import SynodError
 from synod.cli.common.output import Output
-from synod.cli.verbs.files.import_output import deliver
+from synod.cli.verbs.imports.output import deliver
 
 FILES = {"etc/a/unit": "[X-Synod]\n", "etc/b/device": "password=hunter2\n"}
 
