@@ -165,8 +165,8 @@ bench-planner: charts ## measure the leader's planner, and compare import cib wi
 
 CIBS := ../shared/peers/pacemaker-scheduler/xml
 .PHONY: bench-import
-bench-import: host ## count the resources in CIBS= that import cib translates without a hand-written line (a minute)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --output $(BUILD)/bench $(CIBS)
+bench-import: host ## count what import cib translates of CIBS=, and compare the simulated units with crm_simulate (5 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --release $(RELEASE) --output $(BUILD)/bench $(CIBS)
 
 # make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash, fenced, promotion and pair.
 # With CIBS=DIR it also reports the percentage of bench-import.

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-import``: how many resources ``synodctl import cib`` translates without a hand-written line.
+"""``make bench-import``: how much ``synodctl import cib`` translates, and where the units then run.
 
 The input is a directory of CIBs, such as cts/scheduler/xml of Pacemaker's source. Each primitive counts once
 for each file, also within a clone or a bundle. It is *complete* if it has a unit, the import reports nothing
@@ -9,6 +9,19 @@ A promotable resource also needs a complete unit for its role, and an agent that
 
 The main figure is for the OCF agents in PACKAGES, which are downloaded but not installed. Fence devices
 become no units, and other classes name a program that the CIB does not identify; both are listed separately.
+
+A CIB is *compared* if it has a unit, and none of its units or resources is incomplete. Its fence devices do
+not matter. The written files and commands run in the simulator through a start, and the loss and the return
+of each node. Debian's crm_simulate does the same with the CIB (harness/crm_simulate.py). Both assume that
+actions and fencing succeed, that two nodes keep the quorum, and that agents report the same on all nodes.
+
+- ``agree_percent``: the compared CIBs in which every unit has the same nodes in every situation.
+- ``silent``: the differences, each of a unit in a situation, that the import has not reported.
+- ``spurious``: those that only the import has reported.
+- ``refused``: the CIBs that are left out because crm_simulate rejects them.
+
+The import follows Pacemaker 3.0, which Debian 13 has. With RELEASE=bookworm, the changes of the scheduler
+since 2.1.5 count as silent or spurious.
 """
 
 import argparse
@@ -17,15 +30,19 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from harness import command
+from harness.crm_simulate import Cib, CrmSimulate, RefusedError, Subject
 from harness.results import last_line, table
 from synod.base.errors import SynodError, UsageError
+from synod.cli.verbs.imports.check import check
 from synod.config.finding import Severity
 from synod.config.verify.linter import verify
-from synod.importers.cib.load import load_file
+from synod.importers.cib.forecast import reported_attributes, source_of
+from synod.importers.cib.load import Loaded, load_file
 from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.translate.annotate import translate
 from synod.importers.cib.translate.machine import Machine
@@ -33,6 +50,7 @@ from synod.importers.cib.translate.ocf import agent_name
 from synod.importers.cib.translate.starts import NEEDS
 from synod.importers.cib.translate.translation import Translation
 from synod.planner.core.facts import Role
+from synod.sim.predict.series import Phase, Situation
 
 PACKAGES = ("resource-agents", "pacemaker-resource-agents", "resource-agents-paf", "drbd-utils")
 UNITS = Path(__file__).parents[2] / "units"
@@ -135,16 +153,108 @@ def count(cibs: Path) -> dict[str, float]:
     }
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Verdict:
+    """The differences in one CIB. Each is a situation and a unit."""
+
+    found: dict[tuple[Situation, str], str]
+    """By crm_simulate, with the nodes of both sides."""
+    reported: set[tuple[Situation, str]]
+    """By the import. If it reports that its simulation has failed, that covers the missing situations."""
+
+
+def judge(path: Path, machine: Machine, crm_simulate: CrmSimulate) -> Verdict | None:
+    """Compare a CIB, or return None if it is not translated completely. Raises RefusedError."""
+    loaded = load_file(path)
+    result = translate(loaded, machine)
+    if not result.units or any(not one.what.startswith("fence device ") for one in result.incomplete):
+        return None
+    source = source_of(loaded, result)
+    checked = check(result, source)
+    scenes = {one.situation: one.placement for one in checked.scenes}
+    reported = {(one.situation, one.unit) for one in checked.differences}
+    hosts = {node: host for host, node in result.nodes.items()}
+    resources = {unit: _resource_of(unit, loaded, result) for unit in result.units}
+    found = {}
+
+    def compare(situation: Situation, before: Cib, lost: str = "") -> Cib:
+        placement = scenes.get(situation, {})
+        ours = {resources[unit]: {hosts[node] for node in nodes} for unit, nodes in placement.items()}
+        after, theirs = crm_simulate.settle(before.without(lost), ours)
+        for unit, resource in resources.items():
+            if ours.get(resource) != theirs.get(resource, set()):
+                sides = (" ".join(sorted(side.get(resource, ()))) or "-" for side in (ours, theirs))
+                found[situation, unit] = "Synod {}, Pacemaker {}".format(*sides)
+                reported.update([(situation, unit)] if situation not in scenes else ())
+        return after
+
+    attributes = dict(reported_attributes(loaded))
+    idle = crm_simulate.read(path).healthy(attributes, result.shared_tickets, loaded.options.seconds)
+    started = compare(Situation(Phase.START), idle)
+    for node in source.nodes:
+        compare(Situation(Phase.RETURN, node), compare(Situation(Phase.LOSS, node), started, hosts[node]))
+    return Verdict(found=found, reported=reported)
+
+
+def _resource_of(unit: str, loaded: Loaded, result: Translation) -> Subject:
+    """Return the primitive, instance of a globally unique clone or bundle that a unit stands for."""
+    base = result.bases.get(unit, unit)
+    name = result.origins[base].id
+    numbered = (
+        one.facts.id
+        for one in loaded.inventory.all.values()
+        if one.facts.name == name and one.facts.is_unique
+    )
+    return Subject(next((one for one in numbered if result.of(one) == [base]), name), unit != base)
+
+
+def agreement(paths: Sequence[Path], crm_simulate: CrmSimulate, log: Path) -> dict[str, float]:
+    """Print the CIBs that differ, write each difference to ``log``, and return the figures."""
+    verdicts, refused = {}, []
+    with tempfile.TemporaryDirectory() as empty:
+        machine = Machine(Path(empty))
+        for path in paths:
+            try:
+                if verdict := judge(path, machine, crm_simulate):
+                    verdicts[path.stem] = verdict
+            except RefusedError as error:
+                refused.append(f"{path.stem}: {error}")
+    if not verdicts:
+        raise SynodError("no CIB is translated completely and accepted by crm_simulate")
+    rows, lines = [], list(refused)
+    for name, one in verdicts.items():
+        silent, spurious = one.found.keys() - one.reported, one.reported - one.found.keys()
+        rows += [(name, len(one.found), len(silent), len(spurious))] if one.found or spurious else []
+        for (situation, unit), text in one.found.items():
+            mark = ", SILENT" if (situation, unit) in silent else ""
+            lines.append(f"{name}: {unit} after {situation}: {text}{mark}")
+        lines += sorted(f"{name}: {unit} after {situation}: spurious" for situation, unit in spurious)
+    log.write_text("".join(f"{line}\n" for line in lines), encoding="utf-8")
+    print("", *table(("CIB", "differences:d", "silent:d", "spurious:d"), rows), f"Details: {log}", sep="\n")
+    return {
+        "compared": len(verdicts),
+        "agree_percent": round(100 * sum(not one.found for one in verdicts.values()) / len(verdicts), 1),
+        "silent": sum(row[2] for row in rows),
+        "spurious": sum(row[3] for row in rows),
+        "refused": len(refused),
+    }
+
+
 def measure(options: argparse.Namespace) -> int:
-    """Print the table and the last line."""
-    print(last_line("import", count(options.cibs)))
+    """Print the tables and the last line."""
+    figures = count(options.cibs)
+    with tempfile.TemporaryDirectory() as directory:
+        paths, log = sorted(options.cibs.glob("*.xml")), options.output / "import-differences.txt"
+        figures |= agreement(paths, CrmSimulate.of_release(options.release, Path(directory)), log)
+    print(last_line("import", figures))
     return 0
 
 
 def main() -> int:
     """Run the measurement."""
-    parser = command.make_parser("bench-import", "How much of a CIB is imported.", "bench")
+    parser = command.make_parser("bench-import", "How much of a CIB is imported, and how well.", "bench")
     parser.add_argument("cibs", type=Path, help="a directory of CIBs")
+    parser.add_argument("--release", default="trixie", help="of Debian, for crm_simulate (default: trixie)")
     return command.run(parser, measure)
 
 
