@@ -236,3 +236,12 @@ def test_interleaved_clones_follow_a_clone_that_a_node_may_not_run(root: Path, i
     found = Imported(root, cib(clones, orders + location))
     partners = [line for name in "abc" for line in found.lines(f"{name}.service", "ColocateWith")]
     assert partners == (["ColocateWith=a.service", "ColocateWith=b.service"] if is_banned else [])
+
+
+def test_an_optional_colocation_with_the_unpromoted_role(root: Path) -> None:
+    constraint = '<rsc_colocation id="c" rsc="a" with-rsc="m" with-rsc-role="Unpromoted" score="100"/>'
+    found = Imported(root, cib(PROMOTABLE + services("a"), constraint))
+    assert found.lines("a.service", "Prefer") == [
+        f"PreferApart={ROLE}:100",
+        "PreferWith=synod-ocf@db.service:100",
+    ]

@@ -6,6 +6,7 @@ to the unit that represents that role.
 """
 
 from contextlib import suppress
+from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from itertools import product
 from typing import Final
@@ -26,9 +27,8 @@ def translate_colocations(loaded: Loaded, result: Translation) -> None:
     """Translate all colocations. An optional one without a counterpart is reported as dropped."""
     sums: dict[tuple[str, str], tuple[int, Element]] = {}
     for element in loaded.constraint_elements("rsc_colocation"):
-        for pair in loaded.constraints.made.get(id(element), ()):
-            if not isinstance(pair, Pair):
-                continue
+        made = (one for one in loaded.constraints.made.get(id(element), ()) if isinstance(one, Pair))
+        for pair in (part for one in made for part in _parts(one, result)):
             for units in _units(loaded, element, pair, result):
                 sums[units] = add(sums[units][0] if units in sums else 0, pair.score), element
                 if pair.score > -INFINITY:
@@ -37,6 +37,15 @@ def translate_colocations(loaded: Loaded, result: Translation) -> None:
         if ours != theirs and score:
             _write(element, ours, theirs, score, result)
     _rank([units for units, (score, _) in sums.items() if score <= -INFINITY], result)
+
+
+def _parts(pair: Pair, result: Translation) -> list[Pair]:
+    """Express a finite score for the unpromoted role, which has no unit, as all instances less the role."""
+    is_finite = abs(pair.score) < INFINITY
+    if pair.primary_role is not Role.UNPROMOTED or not is_finite or pair.primary not in result.primaries:
+        return [pair]
+    instances = replace(pair, primary_role=Role.UNKNOWN)
+    return [instances, replace(pair, primary_role=Role.PROMOTED, score=-pair.score)]
 
 
 def pair_instances(loaded: Loaded, result: Translation) -> None:
