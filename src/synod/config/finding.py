@@ -95,6 +95,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.ERROR,
         "Annotated units wait for each other in a cycle.",
     ),
+    "wait-cycle": (
+        Severity.WARNING,
+        "Units would wait for each other for ever if they were started together.",
+    ),
     "local-cycle": (
         Severity.WARNING,
         "An ordering cycle passes through an unannotated unit; systemd breaks it by dropping a job.",

@@ -68,7 +68,9 @@ def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
         outer = (one for one in graph.cycles(found) if not all(view.annotation(edge.later) for edge in one))
         for code, group in ("cycle", graph.cycles(inner)), ("local-cycle", outer):
             yield from (_told(code, word, one) for one in group if any(edge.later in asked for edge in one))
-    for code, word, found in ("cycle", "waits for", _waits(view)), ("stop-cycle", "before", _stops(view)):
+    # No error: such units may be running, since they can be started one by one.
+    waits, stops = ("wait-cycle", "waits for", _waits(view)), ("stop-cycle", "before", _stops(view))
+    for code, word, found in waits, stops:
         told = (one for one in graph.cycles(found) if any(edge.later in asked for edge in one))
         yield from (_told(code, word, one) for one in told)
 

@@ -201,6 +201,19 @@ def test_a_stale_plan_changes_nothing(
     assert not (root / "etc").exists()
 
 
+def test_units_that_would_wait_for_each_other_are_not_installed(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path
+) -> None:
+    texts = {
+        "db.service": "[X-Synod]\nAfter=web.service\n",
+        "web.service": "[X-Synod]\nRequires=db.service\n",
+    }
+    agent.answers(answer())
+    ran = synodctl("apply", *(write(root, name, text) for name, text in texts.items()))
+    assert (ran.out, ran.err.count("\n"), (root / "etc").exists()) == ("", 1, False)
+    assert "web.service waits for db.service waits for web.service [wait-cycle]; nothing was" in ran.err
+
+
 def test_old_files_are_back_when_systemd_does_not_read_the_new_ones(
     agent: ScriptedAgent, synodctl: Synodctl, root: Path
 ) -> None:

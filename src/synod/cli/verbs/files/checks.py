@@ -119,7 +119,7 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
 
     An unknown key in one of these files is an error too. In an installed file it remains a warning: the
     unit may be running, and the key may be one of a later version. The same holds for an address that this
-    node could not add.
+    node could not add, and for units that would wait for each other.
     """
     for path in files:
         if not path.stat().st_size and path.suffix != ".conf":
@@ -130,7 +130,7 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     findings = verify((paths or here).root, files, extra_check=MetadataCheck(here), programs=here.root)
     given = {str(path.absolute()) for path in files}
     for found in findings:
-        if found.code in ("unknown-key", "no-network") and found.file in given:
+        if found.code in ("unknown-key", "no-network", "wait-cycle") and found.file in given:
             raise ConfigError(f"{replace(found, severity=Severity.ERROR)}; nothing was installed")
         if found.severity is Severity.ERROR:
             raise ConfigError(f"{found}; nothing was installed")
