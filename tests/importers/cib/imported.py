@@ -54,7 +54,7 @@ class Imported:
         self, root: Path, text: str, error: str = "", options: Sequence[str] = ("--no-simulation",)
     ) -> None:
         (path := root.parent / "cib.xml").write_text(text)
-        self.printed = _call("import", "cib", str(path), "--to", str(root), "--json=short", *options)
+        self.printed = _call("import", "cib", str(path), "--to", str(root), "--json=short", "-q", *options)
         self._data = json.loads(self.printed)
         self.files = {name: (root / name).read_text() for name in self._data["files"]}
         self.commands: list[str] = self._data["commands"]

@@ -40,7 +40,8 @@ def cib(tmp_path: Path) -> Path:
 
 
 def call(*words: str | Path) -> str:
-    found = CliRunner().invoke(synodctl, ["import", "cib", *map(str, words)], catch_exceptions=False)
+    argv = ["import", "cib", "--no-simulation", *map(str, words)]
+    found = CliRunner().invoke(synodctl, argv, catch_exceptions=False)
     assert found.exit_code == 0, found.output
     return found.output
 
