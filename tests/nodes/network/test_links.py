@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from harness.cluster import NODES, Cluster, at_once, set_lease
+from harness.cluster import NODES, Cluster, set_lease
 from synod.lab import fence
 from synod.lab.state import namespace_file
 from tests.nodes.labs import needs
@@ -53,8 +53,8 @@ def warnings(cluster: Cluster, node: str) -> str:
     return "\n".join(line for line in cluster.status(node)["warnings"] if line.startswith("link"))
 
 
-def wait_warning(cluster: Cluster, node: str, text: str) -> None:
-    cluster.wait(lambda: text in warnings(cluster, node), f"{node} warns: {text}", timeout=40, poll=0.5)
+def wait_warning(cluster: Cluster, node: str, text: str, timeout: float = 40) -> None:
+    cluster.wait(lambda: text in warnings(cluster, node), f"{node} warns: {text}", timeout, poll=0.5)
 
 
 def wait_healthy(cluster: Cluster) -> None:
@@ -138,7 +138,9 @@ def test_the_faults_of_children_are_named_on_other_nodes(new_lab: Cluster) -> No
         drop_large_packets(cluster, "node6")
         texts = "node4 (10.77.0.4)", "no packets arrive from node5", "link 0 passes only small packets"
         for text in texts:
-            at_once(lambda node, text=text: wait_warning(cluster, node, text), ["node2", "node4"])
+            wait_warning(cluster, "node2", text)
+            # node4 has no path to two of its peers, so it may miss an update, and several exchanges too.
+            wait_warning(cluster, "node4", text, timeout=180)
         wait_links(cluster, "node4", "down", "up")
         assert row(cluster, "node5")["parent"] not in ("", parent)
         cluster.ok("node4", "ip", "link", "set", "eth0", "up")
