@@ -59,6 +59,9 @@ class BindsToChecker(Checker):
             else:
                 self._ended_on.pop(unit, None)
             self._changed(unit)
+        if (old, new) == ("deactivating", "active"):  # it has had its stop job, and the retries have pauses
+            for binding in [one for one in self._orphans if (one.node, one.unit) == (machine.name, unit)]:
+                del self._orphans[binding]
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Update the orphans when a machine loses power, which causes no state changes of its units."""
