@@ -141,11 +141,10 @@ def come_back(session: Session) -> None:
     _promise_one_copy(session, samples)
     console.promise(_running(session) == before, "no unit was restarted: same invocation IDs and PIDs")
     session.promise_answers(power.usec)
-    # Web follows its address.
-    said = session.ask_why(victim, VIP)
+    said = session.ask_why(victim, WEB)
     console.promise(
-        f"{VIP} runs on node3" in said and "100 Prefer=node2:100" in said,
-        f"synodctl why shows that {victim} is preferred, but the address stays on node3",
+        f"{WEB} runs on node3" in said and "100 Prefer=node2:100" in said,
+        f"synodctl why shows that {victim} is preferred, but web stays on node3",
     )
     session.figures.append(("power-on of node2, until it is a member again", f"{took:.2f} s"))
 

@@ -34,5 +34,5 @@ def test_the_units_of_the_demo_are_installed_under_the_names_the_scenarios_use()
 
 
 def test_the_address_of_the_scenarios_is_that_of_the_unit_file() -> None:
-    assert VIP in (TREE / "etc/systemd/system" / WEB).read_text()
+    assert f"Address={ADDRESS}/24" in (TREE / "etc/systemd/system" / WEB).read_text()
     assert ADDRESS in VIP

@@ -13,6 +13,7 @@ from synod.importers.cib.parse.companions import Companion
 from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate import ocf, reactions
+from synod.importers.cib.translate.addresses import attach_addresses
 from synod.importers.cib.translate.booth import translate_booth
 from synod.importers.cib.translate.colocations import pair_instances, translate_colocations
 from synod.importers.cib.translate.connectivity import measured_attributes
@@ -116,8 +117,10 @@ class _Translator:
         keep_off_standby(nodes, result)
         translate_quorum(loaded, votes, result)
         self._describe_cluster()
+        is_held = loaded.options.is_on("maintenance-mode")
+        attach_addresses(units.primitives, result, is_held=is_held)
         add_starts(result)
-        result.commands += ["synodctl pause"] if loaded.options.is_on("maintenance-mode") else []
+        result.commands += ["synodctl pause"] if is_held else []
         drop_leftovers(loaded.configuration, result)
         result.finish()
 

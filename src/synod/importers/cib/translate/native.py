@@ -18,6 +18,7 @@ from synod.importers.cib.parse.rules import is_true
 from synod.importers.cib.translate import ocf
 from synod.planner.core.facts import Kind
 
+INTERFACE: Final = "Environment=SYNOD_INTERFACE="
 _ADDRESS_AGENTS: Final = ("ocf:heartbeat:IPaddr2", "ocf:heartbeat:IPaddr")
 _MOUNT_KEYS: Final = {"device": "What", "directory": "Where", "fstype": "Type", "options": "Options"}
 _UNCHECKED: Final = ("ext3", "ext4", "xfs", "vfat", "nfs", "nfs4", "cifs", "glusterfs", "ceph", "tmpfs")
@@ -73,7 +74,7 @@ def _address(given: Mapping[str, str]) -> Native | None:
     length = address.network.prefixlen
     return Native(
         unit=f"synod-address@{address.ip}-{length}.service",
-        lines=["[Service]", f"Environment=SYNOD_INTERFACE={nic}"] if nic else [],
+        lines=["[Service]", INTERFACE + nic] if nic else [],
         difference="" if "/" in text else f"without cidr_netmask, its prefix length is {length}",
     )
 

@@ -25,7 +25,7 @@ def add_starts(result: Translation) -> None:
     enables, starts, comments = [], [], []
     down = result.stopped | result.incomplete_units
     for unit, origin in result.origins.items():
-        if unit in result.stopped:
+        if unit in result.stopped or unit in result.owners:
             continue
         needed = result.reach(unit, *NEEDS) if down else {}
         if obstacle := next((name for name in needed if name in down), ""):

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.errors import ConfigError
+from synod.early.address.owner import KEY
 from synod.importers.cib.parse.document import Element
 from synod.importers.result import Remark, Result
 from synod.planner.core.facts import Role
@@ -44,6 +45,8 @@ class Translation(Result):
     """Promotable resource -> the units that represent its promoted role, one for each member."""
     bases: dict[str, str] = field(default_factory=dict)
     """The unit of a promoted role -> the unit of its resource."""
+    owners: dict[str, str] = field(default_factory=dict)
+    """The unit of an address -> the unit that has it in Address=, and starts it."""
     copies: dict[str, list[list[str]]] = field(default_factory=dict)
     """Globally unique clone, or a resource in it -> the units of each instance."""
     used: set[int] = field(default_factory=set)
@@ -67,6 +70,8 @@ class Translation(Result):
     def listed(self, unit: str, *keys: str) -> list[str]:
         """Return the units that these keys of a unit name, without their numbers of instances."""
         names = [name.partition("+")[0] for key in keys for name in self.units[unit].get(key, ())]
+        if KEY in self.units[unit] and not {"Requires", "After"}.isdisjoint(keys):
+            names += [address for address, owner in self.owners.items() if owner == unit]
         is_implied = unit in self.bases and not _KEYS_OF_ROLE.isdisjoint(keys)
         return [self.bases[unit], *names] if is_implied else names
 
@@ -126,6 +131,8 @@ class Translation(Result):
         """Add the files of the units, and sort the report."""
         files = {}
         for unit, keys in sorted(self.units.items()):
+            if unit in self.owners and not keys:
+                continue
             lines = self.sections.get(unit, [])
             # A mount and its annotation share a file, so that no node has the mount without its gate.
             name = unit if "[Mount]" in lines else f"{unit}.d/50-cib.conf"
