@@ -18,6 +18,7 @@ Units:
 - instances: when the row of a stopped template instance is removed.
 - transaction: the desired states that follow from the dependencies.
 - providers: the providers that a takeover starts.
+- addresses: the start and the stop of an address that a unit gains or loses.
 - grants: grants, the targets of moves, and start locks.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
 - timers: the next run of a timer.

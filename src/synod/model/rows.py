@@ -201,6 +201,8 @@ class Row:
     """For an idle instance: the nodes on which nothing names it, each with the index of its report."""
     waiting_on: tuple[NodeName, ...] = field(default=(), metadata={SINCE: 2})
     """For a per-node unit that starts after one of its followers: the nodes where it is about to run."""
+    owner: UnitName | None = field(default=None, metadata={SINCE: 2})
+    """For an address: the unit for which it was last started (addresses.py)."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""

@@ -20,6 +20,7 @@ from typing import assert_never
 from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_unit_name
 from synod.model import adoption, disk_rules, members, parents
+from synod.model.addresses import OWNER_LEVEL, Addresses
 from synod.model.adoption import Annotations
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
 from synod.model.applications import ApplicationCommand, Applications
@@ -127,6 +128,7 @@ from synod.model.unit_recovery import (
     retry_on,
     shorten_pauses,
 )
+from synod.model.unit_state import is_address
 
 FENCE_PROOF_LEVEL = 2
 """The feature level from which FenceProof= applies, and ReportDevices has the delays."""
@@ -203,7 +205,7 @@ class ClusterState:
         for due in (row for row in held if row.is_due and not row.is_seen_alive):
             started = self._start_providers(due, Occasion.LOSS, index)
             change = replace(change, units=tuple(dict.fromkeys((*change.units, *started))))
-        change = with_failbacks(change, self.rows, self.edges)
+        change = with_failbacks(self._with_addresses(command, change, index), self.rows, self.edges)
         self.applied = index
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
@@ -223,6 +225,15 @@ class ClusterState:
         if change.nodes and all(level > self.level for level in self._levels()):
             self._raise_level(min(self._levels(), default=self.level))
         return change
+
+    def _with_addresses(self, command: Command, change: Change, index: int) -> Change:
+        if change.refusal or self.level < OWNER_LEVEL:
+            return change
+        # A replaced annotation no longer says which addresses it named.
+        may_adopt = isinstance(command, ReportSpecs | AdoptSpec) or change.is_about_nodes
+        addresses = Addresses(self.rows, self.nodes, self.edges, self._transaction(index))
+        changed = addresses.follow(filter(is_address, self.rows) if may_adopt else change.units)
+        return replace(change, units=tuple(dict.fromkeys((*change.units, *changed)))) if changed else change
 
     def _raise_level(self, level: int) -> None:
         for row in self.rows.values() if self.level < FAILBACK_LEVEL <= level else ():

@@ -30,7 +30,6 @@ def test_the_address_of_a_per_node_unit_leaves_an_instance_that_fails(cluster: C
             wait_for(cluster, "10.77.0.141")
         finally:
             cluster.everywhere("rm", "-f", "/run/ill")
-            cluster.stop("synod-address@10.77.0.141-24.service")
 
 
 def test_an_exclusive_unit_and_its_address_follow_a_check(cluster: Cluster) -> None:
@@ -62,4 +61,14 @@ def test_an_exclusive_unit_and_its_address_follow_a_check(cluster: Cluster) -> N
             cluster.ok("node1", "test", "!", "-e", "/etc/systemd/system/other.service")
         finally:
             cluster.everywhere("rm", "-f", "/run/primary", "/tmp/other.service")
-            cluster.stop("synod-address@10.77.0.142-24.service")
+
+
+def test_a_running_unit_gains_and_loses_an_address(cluster: Cluster) -> None:
+    plain = SERVICE + "Nodes=node2\n"
+    with cluster.units({"shop.service": plain}):
+        cluster.ok("node1", "synodctl", "start", "--wait", "shop.service")
+        pid = cluster.property("node2", "shop.service", "MainPID")
+        for line, nodes in (("Address=10.77.0.143/24@eth0\n", ["node2"]), ("", [])):
+            cluster.write_units({"shop.service": plain + line})
+            wait_for(cluster, "10.77.0.143", *nodes)
+        assert cluster.property("node2", "shop.service", "MainPID") == pid

@@ -9,7 +9,7 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.cli.verbs.simulate.directory import read_directory
-from synod.engine.protocol.requests import HealthCheckFailed, MoveTo, StartUnits, StopUnits
+from synod.engine.protocol.requests import HealthCheckFailed, MoveTo, PauseAll, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from tests.scenarios.helpers import (
     SEC,
@@ -191,3 +191,117 @@ def test_the_last_machine_serves_a_per_node_unit_with_its_floating_addresses(tmp
         machine.power_cut()
     world["a"].power_on()
     expect(world, "a", "a")
+
+
+OWNERS = {**SINGLE, "per-node": "Instances=all", "per-node, floating": "Instances=all\nAllowOverlap=yes"}
+LINE = "Address=192.0.2.10/24"
+all_kinds = pytest.mark.parametrize("keys", OWNERS.values(), ids=OWNERS)
+
+
+def reload(world: CheckedWorld, directory: Path, nodes: str = "abc", **keys: str) -> None:
+    """Replace all units by services with these keys. An agent keeps reading an instance that has a row."""
+    for path in directory.glob("*.service"):
+        path.unlink()
+    for name, lines in {"other": "", **keys}.items():
+        (directory / f"{name}.service").write_text(f"[Service]\nExecStart=/bin/x\n[X-Synod]\n{lines}\n")
+    model, _ = read_directory(directory, [NodeName(name) for name in "abc"], [], [])
+    specs = {unit: one.spec for unit, one in model.state.rows.items() if one.spec}
+    for name in nodes:
+        kept = {unit: UnitSpec(unit=unit) for unit in world[name].specs if unit == u(V4)}
+        world[name].reload(kept | specs)
+        world.run(SEC)
+
+
+def running(directory: Path, **keys: str) -> CheckedWorld:
+    world = cluster()
+    reload(world, directory, **keys)
+    for name in keys:
+        assert synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True)).status == 0
+    world.run(3 * SEC)
+    return world
+
+
+def holder_becomes(world: CheckedWorld, nodes: str) -> None:
+    becomes(world, lambda: where(world, V4) == nodes, f"the address is on '{nodes}'", 10 * SEC)
+    world.run(30 * SEC)
+    assert (where(world, V4), state(world).alarms) == (nodes, [])
+
+
+@all_kinds
+@pytest.mark.parametrize("nodes", ["abc", "bca"])
+def test_a_running_unit_gains_and_loses_an_address_without_a_restart(
+    tmp_path: Path, keys: str, nodes: str
+) -> None:
+    plain = "Instances=all" if "all" in keys else f"Prefer=b:20\n{keys}"
+    world = running(tmp_path, web=plain)
+    order = Order(world)
+    for _ in range(2):
+        reload(world, tmp_path, nodes, web=f"Prefer=b:20\n{keys}\n{LINE}")
+        becomes(world, lambda: len(where(world, V4)) == 1, "the address is up", 10 * SEC)
+        assert where(world, V4) in where(world, "web")
+        reload(world, tmp_path, nodes, web=plain)
+        holder_becomes(world, "")
+    assert [line for line in order.lines if line.startswith("web")] == []
+
+
+@pytest.mark.parametrize("keys", ["", "Instances=all"])
+def test_a_service_that_runs_before_its_first_annotation_gets_its_address(tmp_path: Path, keys: str) -> None:
+    world = cluster()
+    world["b"].files.plain[u("web")] = None
+    assert systemctl(world, "b", "start", "web").status == 0
+    reload(world, tmp_path, web=f"{keys}\n{LINE}")
+    holder_becomes(world, "b")
+    assert where(world, "web") == "b"
+
+
+@all_kinds
+def test_the_address_of_a_stopped_unit_stays_down(tmp_path: Path, keys: str) -> None:
+    world = running(tmp_path, web=f"{keys}\n{LINE}")
+    assert synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True)).status == 0
+    holder_becomes(world, "")
+    order = Order(world)
+    for units in ({"web": ""}, {"web": f"{keys}\n{LINE}"}, {}):
+        reload(world, tmp_path, **units)
+        holder_becomes(world, "")
+    assert order.lines == []
+
+
+def test_an_address_goes_to_its_new_unit(tmp_path: Path) -> None:
+    world = running(tmp_path, web=f"Nodes=b\n{LINE}", app="Nodes=c")
+    order = Order(world)
+    reload(world, tmp_path, web="Nodes=b", app=f"Nodes=c\n{LINE}")
+    holder_becomes(world, "c")
+    assert where(world, "app") == "c"
+    assert [line for line in order.lines if line.startswith("web")] == []
+
+
+def test_an_address_stays_while_another_annotation_names_it(tmp_path: Path) -> None:
+    world = running(tmp_path, web=f"Prefer=b:20\n{LINE}")
+    order = Order(world)
+    reload(world, tmp_path, web="\n".join(f"{key}={u(V4)}" for key in ("Requires", "After", "ColocateWith")))
+    holder_becomes(world, "b")
+    assert order.lines == []
+
+
+def test_a_pause_puts_off_the_change_of_an_address(tmp_path: Path) -> None:
+    world = running(tmp_path, web="Nodes=b")
+    for keys, before, after in ((f"Nodes=b\n{LINE}", "", "b"), ("Nodes=b", "b", "")):
+        assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+        reload(world, tmp_path, web=keys)
+        holder_becomes(world, before)
+        assert synodctl(world, "a", PauseAll(is_paused=False)).status == 0
+        holder_becomes(world, after)
+
+
+def test_a_paused_cluster_keeps_the_address_of_a_failed_unit_until_a_stop(tmp_path: Path) -> None:
+    """As in a handover from Pacemaker, whose way back is a stop of the units that the import has started."""
+    world = installed(tmp_path)
+    assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+    behave(world, "web", "b", failures=1)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status != 0
+    world.run(30 * SEC)
+    expect(world, "", "b")
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    expect(world, "b", "b")
+    assert synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True)).status == 0
+    assert where(world, V4) == ""
