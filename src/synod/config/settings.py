@@ -9,7 +9,7 @@ An unknown section or key gives a warning, because a later release may define it
 error, because ignoring it would run the agent with settings that the administrator did not intend.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -42,17 +42,23 @@ class LoadedSettings:
     warnings: tuple[str, ...]
 
 
-def load_settings(root: Path = Path("/")) -> LoadedSettings:
-    """Read the settings below a root.
+def is_settings_file(path: Path) -> bool:
+    """Return whether a path is that of a synod.conf or of one of its drop-ins, in any directory."""
+    is_dropin = path.absolute().parent.name == f"{FILE_NAME}.d"
+    return is_dropin or (path.name == FILE_NAME and path.absolute().parent.suffix != ".d")
+
+
+def load_settings(root: Path = Path("/"), given: Sequence[Path] = ()) -> LoadedSettings:
+    """Read the settings below a root, as if the files in ``given`` were installed in /etc/synod.
 
     Raises ConfigError if a file cannot be read or a value is invalid. The message begins with the position.
     """
-    files = settings_files(root)
+    files = settings_files(root, given)
     values: dict[str, Value] = {row.field: row.default for row in SETTINGS}
     origins: dict[str, str] = {}
     warnings: list[str] = []
     for path in files:
-        file = _read(root, path)
+        file = _read(Path("/") if path in given else root, path)
         for problem in file.problems:
             place = f"{path}:{problem.line}: {problem.message}"
             if problem.is_fatal:
@@ -84,23 +90,24 @@ def load_host(root: Path) -> Host:
     return replace(host_below(root), defaults=load_settings(root).settings.of_units)
 
 
-def settings_files(root: Path) -> tuple[Path, ...]:
+def settings_files(root: Path, given: Sequence[Path] = ()) -> tuple[Path, ...]:
     """Return the files to read, lowest precedence first. A symlink to /dev/null masks its name."""
     root = root.absolute()
     directories = [root / name for name in DIRECTORIES]
-    main = [directory / FILE_NAME for directory in directories if _is_there(directory / FILE_NAME)][:1]
-    dropins: dict[str, Path] = {}
+    dropins = {path.name: path for path in given if path.absolute().parent.suffix == ".d"}
+    main = [path for path in given if path.absolute().parent.suffix != ".d"]
+    main += [directory / FILE_NAME for directory in directories if _is_there(directory / FILE_NAME)]
     for directory in directories:
         for path in _listed(directory / f"{FILE_NAME}.d"):
             if path.name.endswith(".conf") and not path.name.startswith("."):
                 dropins.setdefault(path.name, path)
-    candidates = [*main, *(dropins[name] for name in sorted(dropins))]
-    return tuple(path for path in candidates if not is_dev_null(root_prefix(root), str(path)))
+    candidates = [*main[:1], *(dropins[name] for name in sorted(dropins))]
+    return tuple(one for one in candidates if one in given or not is_dev_null(root_prefix(root), str(one)))
 
 
 def _read(root: Path, path: Path) -> IniFile:
     try:
-        with follow(root.absolute(), path).open("rb") as file:
+        with follow(root.absolute(), path.absolute()).open("rb") as file:
             return parse(file.read(FILE_BYTES_MAX + 1), str(path))
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from error

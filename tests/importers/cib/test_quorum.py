@@ -125,6 +125,22 @@ def test_the_token_timeout_becomes_the_lease(root: Path, totem: str, count: int,
     assert any(what.startswith("token timeout") for what in found.remarks("changed")) is bool(totem)
 
 
+def test_verify_checks_the_lease_like_the_other_files(
+    root: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    install(root, "corosync", corosync("token: 30000"))
+    (source := tmp_path / "cib.xml").write_text(cib(primitive("r", "Dummy")))
+    assert run(["import", "cib", str(source), "--no-simulation", "--to", str(tmp_path / "new")]) == 0
+    lease, unit = sorted(map(str, (tmp_path / "new").rglob("*.conf")))
+    assert run(["verify", lease, unit]) == 0
+    capsys.readouterr()
+    assert run(["apply", lease]) == ExitStatus.USAGE
+    assert "copy it to /etc/synod" in capsys.readouterr().err
+    Path(lease).write_text("[Cluster]\nLeaseSec=soon\n")
+    assert run(["verify", lease, unit]) == ExitStatus.NOT_CONFIGURED
+    assert f"{lease}:2: [Cluster] LeaseSec=" in capsys.readouterr().err
+
+
 def test_the_command_of_a_node_sets_its_links_in_order(root: Path) -> None:
     install(root, "corosync", corosync(links=2))
     found = Imported(root, cib(services("a")))

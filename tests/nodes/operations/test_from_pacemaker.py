@@ -25,12 +25,16 @@ def daemon(name: str, **more: str) -> str:
     return primitive(name, "anything", binfile="/bin/sleep", cmdline_options=str(DAEMONS[name]), **more)
 
 
+FRONT = "10.77.0.109"
+"""The address at the head of a group, which becomes Address=."""
 MORE = f"""<configuration><resources><group id="store">
 {primitive("fs", "Filesystem", device="tmpfs", fstype="tmpfs", directory="/srv/my-data")}
 {primitive("mark", "Dummy", state="/srv/my-data/password=x")}
 {primitive("no-mask", "IPaddr2", ip=GROUP_ADDRESS)}
 {daemon("filed", pidfile="/run/filed.pid")}{daemon("named")}{daemon("unknown")}
 {daemon("last", pidfile="/run/last.pid")}</group>
+<group id="front">{primitive("front-ip", "IPaddr2", ip=FRONT, cidr_netmask="24")}
+{primitive("portal", "Dummy", state="/run/portal")}</group>
 <clone id="all">{primitive("each", "Dummy", state="/run/each")}</clone>
 <clone id="roles"><meta_attributes id="r"><nvpair id="r1" name="promotable" value="true"/></meta_attributes>
 {primitive("state", "Stateful", state="/run/state")}</clone></resources>
@@ -38,6 +42,7 @@ MORE = f"""<configuration><resources><group id="store">
 <rsc_colocation id="p" rsc="roles" rsc-role="Promoted" with-rsc="db" score="INFINITY"/>
 <rsc_order id="o" first="mark" then="app"/>
 <rsc_location id="ban" rsc="db" node="node1" score="-INFINITY"/>
+<rsc_location id="front-home" rsc="front" node="{HOME}" score="INFINITY"/>
 <rsc_location id="home" rsc="db" node="{HOME}" score="INFINITY"/></constraints></configuration>"""
 """The parameter of ``mark`` looks like a password, so it reaches the agent as a credential."""
 IMPORT = f"""crm_attribute --name maintenance-mode --update true; crm_resource --wait
@@ -45,8 +50,7 @@ cibadmin --modify --xml-text '<rsc_location id="home" node="{SPARE}" score="50"/
 install -d -m 700 /root/migration && cd /root/migration
 cibadmin --query >cib.xml
 synodctl import cib cib.xml --handover --to new >commands 2>report
-find new/etc -name credstore -prune -o -type f ! -name '*.json' ! -path '*/synod.conf.d/*' \\
-    -exec synodctl verify {{}} +
+find new/etc -name credstore -prune -o -type f ! -name '*.json' -exec synodctl verify {{}} +
 cat report
 """
 """The imported units prefer a node on which their resources do not run."""
@@ -57,7 +61,8 @@ WORKS = f"""test -e /srv/my-data/password=x; test -e /run/each; mountpoint /srv/
 ip address | grep -F {ADDRESS}/; ip address | grep -F {GROUP_ADDRESS}/; systemctl is-active {APP}
 grep -ixE 'master|promoted' /run/state; pgrep -fx '/bin/sleep {DAEMONS["last"]}'"""
 IDENTITY = f"""stat --format='%i %y' /srv/my-data/password=x /run/each /run/state; ip -o -4 address
-systemctl show --property=MainPID {DB} {APP}"""
+systemctl show --property=MainPID {DB} {APP}; ip route show 198.51.100.0/24"""
+"""The kernel deletes that route with its source address."""
 
 
 def wait_served(cluster: Cluster) -> list[str]:
@@ -87,6 +92,7 @@ def start_pacemaker(cluster: Cluster) -> None:
     cluster.ok("node1", "cibadmin", "--modify", "--xml-pipe", stdin=MORE)
     cluster.ok("node1", "crm_resource", "--wait")
     assert wait_served(cluster) == [HOME]
+    cluster.ok(HOME, "ip", "route", "add", "198.51.100.0/24", "dev", "eth0", "src", FRONT)
 
 
 def go_back_early(cluster: Cluster, archive: str) -> None:
@@ -149,6 +155,7 @@ def test_there_and_back(new_lab: Cluster) -> None:
     assert "incomplete" not in cluster.ok("node1", "sh", "-ec", IMPORT)
     archive = cluster.ok("node1", "sh", "-c", "tar -C /root/migration/new -c etc | base64")
     cluster.everywhere("sh", "-ec", f"{INSTALL}; fencectl verify", stdin=archive)
+    assert f"Address={FRONT}/24" in cluster.ok(HOME, "systemctl", "cat", "synod-ocf@portal.service")
     assert "synodctl pause" in refusal(cluster, HOME, "prepare")
     go_back_early(cluster, archive)
     prepare(cluster)
@@ -162,11 +169,12 @@ def test_there_and_back(new_lab: Cluster) -> None:
 
     cluster.ok("node1", "synodctl", "move", "--wait", DB, SPARE)
     assert wait_served(cluster) == [SPARE]
-    assert len(cluster.ok(HOME, "ip", "-o", "-4", "address", "show", "eth0").splitlines()) == 1
+    assert len(cluster.ok(HOME, "ip", "-o", "-4", "address", "show", "eth0").splitlines()) == 2
     assert cluster.run(HOME, "pgrep", "-f", "^/bin/sleep 700").stdout == ""
 
     stop = f"sed -n 's/^synodctl start/synodctl stop --wait/p' {COMMANDS} | sh -e"
     cluster.ok("node1", "sh", "-c", stop)
+    cluster.wait(lambda: FRONT not in cluster.ok(HOME, "ip", "address"), "the address stops with its unit")
     cluster.everywhere("sh", "-ec", f"{REMOVE}; systemctl daemon-reload", stdin=archive)
     cluster.everywhere("systemctl", "enable", "--now", "corosync", "pacemaker")
     cluster.wait(Pacemaker(cluster).leader, "Pacemaker has a coordinator", poll=1)

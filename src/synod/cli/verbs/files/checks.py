@@ -20,6 +20,7 @@ from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
 from synod.config.edits import subject
 from synod.config.finding import Severity
 from synod.config.secrets import SAFE_WAY, is_out_of_reach, password_line, private_part
+from synod.config.settings import is_settings_file
 from synod.config.verify.linter import verify
 from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.early import unit_syntax
@@ -45,6 +46,11 @@ def read(files: Sequence[Path]) -> dict[str, bytes]:
     for path in files:
         if not path.is_file():
             raise UsageError(f"'{path}' is not a file")
+        if is_settings_file(path):
+            raise UsageError(
+                f"'{path}' has settings of the agent, which are not distributed; on one node at a time, copy "
+                "it to /etc/synod as described in synod.conf(5), and restart synod.service"
+            )
         if problem := name_problem(name := name_of(path)):
             raise UsageError(problem)
         with path.open("rb") as file:

@@ -18,8 +18,8 @@ from synod.base.usec import Usec
 from synod.cli.common.client import query
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.config.finding import Finding, Severity
-from synod.config.schema import ETCD
-from synod.config.settings import load_host, load_settings
+from synod.config.schema import ETCD, Settings
+from synod.config.settings import is_settings_file, load_host, load_settings
 from synod.config.verify.linter import has_errors
 from synod.config.verify.linter import verify as find
 from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, STOP_AGE_USEC, LeaseTiming
@@ -44,7 +44,11 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     """Check annotations and fence devices, without the agent."""
     paths = Paths.from_environment()
     root = paths.root
-    units = [path for path in files if path.suffix not in SUFFIXES]
+    given = list(filter(is_settings_file, files))
+    loaded = load_settings(root, given)
+    for warning in loaded.warnings if given else ():
+        session.output.warning(warning)
+    units = [path for path in files if path.suffix not in SUFFIXES and path not in given]
     node = NodeName(load_host(root).host_name.partition(".")[0].lower())
     installed, members = load_fence(root), _members(paths)
     known = [node, *map(NodeName, members)]
@@ -56,7 +60,7 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
         is_hidden = installed == FenceConfig() and paths.fence_configured.exists()
         needs_watchdog = not is_hidden and _needs_watchdog(installed, registry.plan(node).info)
         needs_watchdog = needs_watchdog or _accepts_leases(paths)
-        stop_usec = _stop_usec(paths) if needs_watchdog else None
+        stop_usec = _stop_usec(paths, loaded.settings) if needs_watchdog else None
         findings += find(
             root,
             units or None,
@@ -115,11 +119,10 @@ def _needs_watchdog(installed: FenceConfig, info: NodeInfo) -> bool:
     return all(found.severity is Severity.ERROR for found in installed.problems)
 
 
-def _stop_usec(paths: Paths) -> Usec | None:
+def _stop_usec(paths: Paths, settings: Settings) -> Usec | None:
     """Return the time from the stop age of this node's lease to its kill age; None if it is no member."""
     if not paths.member.exists():
         return None
-    settings = load_settings(paths.root).settings
     stop_at_min = ETCD_STOP_AGE_USEC if settings.log == ETCD else STOP_AGE_USEC
     timing = LeaseTiming(lease=settings.lease_usec, stop_at_min=stop_at_min)
     return Usec(timing.kill_at - timing.stop_at)
