@@ -102,6 +102,11 @@ def test_two_nodes(root: Path, quorum: str | None, stops: bool, asks: str) -> No
     )
 
 
+def test_two_node_has_no_effect_on_three_nodes(root: Path) -> None:
+    install(root, "corosync", corosync(quorum="two_node: 1", count=0))
+    assert stopping(Imported(root, cib(services("a")))) == {"a.service"}
+
+
 def test_two_nodes_with_fence_devices_need_no_witness(root: Path) -> None:
     found = Imported(root, cib(primitive("pdu", "fence_apc", ip="a") + services("a"), nodes=PAIR))
     assert WITNESS not in found.remarks("changed")
@@ -142,11 +147,11 @@ def test_verify_checks_the_lease_like_the_other_files(
 
 
 def test_the_command_of_a_node_sets_its_links_in_order(root: Path) -> None:
-    install(root, "corosync", corosync(links=2))
+    install(root, "corosync", corosync(links=2).replace("10.1.0.2", "fe80::2%eth0"))
     found = Imported(root, cib(services("a")))
     (command,) = (one.removeprefix("# On n2: ") for one in found.commands if one.startswith("# On n2: "))
     subprocess.run(["sh", "-ec", command.replace(" /etc/", f" {root}/etc/")], check=True)
-    assert load_settings(root).settings.address == "10.0.0.2 10.1.0.2"
+    assert load_settings(root).settings.address == "10.0.0.2 fe80::2%eth0"
     assert "2 links" in found.remarks("incomplete")
 
 
@@ -201,6 +206,7 @@ def test_the_tickets_of_booth(root: Path) -> None:
         ("corosync", "totem {\ntoken 5\n}", ":2: write 'KEY: VALUE'"),
         ("corosync", "totem {\n}\n}", ":3: write 'KEY: VALUE'"),
         ("corosync", "totem {\ninterface {\n}", ":1: the section totem is not closed"),
+        ("corosync", "totem: 1", ":1: there is no section totem"),
         ("corosync", "", ":1: there is no section totem"),
         ("corosync", corosync("token: 30s"), ":4: token is not a whole number"),
         ("corosync", corosync(count=2), ":9: its nodes are not those of"),
@@ -208,6 +214,10 @@ def test_the_tickets_of_booth(root: Path) -> None:
         ("booth", "site = a\nexpire = 5", ":2: expire precedes the first ticket"),
         ("booth", "site = a\nticket = t\nexpire = soon", ":3: expire is not a time"),
         ("booth", "site = $(reboot)", ":1: the site is neither an address nor a host name"),
+        ("booth", 'site = a\nticket = "t', ":2: write KEY = VALUE"),
+        ("booth", "site = a\nticket = t\nexpier = 5", ":3: expier is no setting of boothd(8)"),
+        ("booth", "site = a\nticket = t\nticket = t", ":3: this ticket repeats line 2"),
+        ("booth", "arbitrator = a\nsite = a", ":2: this site repeats line 1"),
         ("booth", "ticket = t", ":1: there is no site"),
     ],
     ids=lambda value: value[:20],

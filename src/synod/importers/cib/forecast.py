@@ -17,13 +17,13 @@ from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.scheduler.schedule import plan
 from synod.importers.cib.status import history
 from synod.importers.cib.translate import ocf
+from synod.importers.cib.translate.connectivity import healthy_attribute
 from synod.importers.cib.translate.starts import startable
 from synod.importers.cib.translate.translation import Translation
 from synod.importers.comparison import Source
 from synod.model.attributes import assignment_problem
 from synod.model.ocf_rules import score_attribute
 from synod.planner.core.facts import Kind, Role
-from synod.planner.core.scores import read_integer
 from synod.sim.predict.model import PROMOTION_SCORE, Placement
 
 _ROUNDS_MAX: Final = 4
@@ -68,17 +68,11 @@ def reported_attributes(loaded: Loaded) -> Iterator[tuple[str, str]]:
     for one in loaded.inventory.all.values():
         if one.facts.kind is not Kind.PRIMITIVE or one.facts.is_orphan:
             continue
-        given = loaded.inventory.parameters(one, "")
         if one.top.facts.is_promotable:
             yield score_attribute(one.facts.name), PROMOTION_SCORE
-        if one.agent[2] in ("ping", "pingd"):
-            hosts = len(given.get("host_list", "").split()) or 1
-            yield given.get("name") or "pingd", str(hosts * read_integer(given.get("multiplier"), 1))
-        elif one.agent[2] == "ethmonitor":
-            name = given.get("name") or f"ethmonitor-{given.get('interface')}"
-            yield name, given.get("multiplier") or "1"
-        elif one.agent[2] == "ifspeed":  # at 1 Gbit/s
-            yield given.get("name") or "ifspeed", given.get("weight_base") or "1000"
+        name, value = healthy_attribute(loaded, one)
+        if name:
+            yield name, value
 
 
 def _permanent(loaded: Loaded, host: str) -> set[str]:

@@ -32,6 +32,11 @@ class Loaded:
     file: str
     """The name of the file, for messages."""
 
+    def option_elements(self, *names: str) -> list[Element]:
+        """Return the elements that set any of these cluster options."""
+        sections = self.configuration.all("crm_config")
+        return [one for section in sections for one in section.walk() if one.get("name") in names]
+
     def constraint_elements(self, *tags: str) -> list[Element]:
         """Return the constraints with any of these tags, in document order."""
         return [one for section in self.configuration.all("constraints") for one in section.all(*tags)]

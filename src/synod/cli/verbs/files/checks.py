@@ -48,8 +48,8 @@ def read(files: Sequence[Path]) -> dict[str, bytes]:
             raise UsageError(f"'{path}' is not a file")
         if is_settings_file(path):
             raise UsageError(
-                f"'{path}' has settings of the agent, which are not distributed; on one node at a time, copy "
-                "it to /etc/synod as described in synod.conf(5), and restart synod.service"
+                f"'{path}' has settings of the agent, which are not distributed; on one node at a time, "
+                "copy it to /etc/synod as described in synod.conf(5), and restart synod.service"
             )
         if problem := name_problem(name := name_of(path)):
             raise UsageError(problem)

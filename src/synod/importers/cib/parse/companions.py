@@ -17,6 +17,13 @@ from synod.importers.result import Remark
 
 SIZE_MAX: Final = 1 << 20
 """In bytes. The files of the largest clusters have a hundredth of this."""
+DEFAULTS: Final = "__defaults__"
+"""The ticket of booth.conf whose settings apply to the later ones."""
+_KEY: Final = r"([\w.-]{1,255})"
+_OF_BOOTH: Final = re.compile(
+    r"transport|port|name|authfile|enable-authfile|maxtimeskew|debug|ticket"
+    r"|(site|arbitrator)(-user|-group)?"
+)
 _OF_TICKETS: Final = (
     "expire",
     "acquire-after",
@@ -71,10 +78,10 @@ def read_corosync(path: Path) -> Companion:
     for number, line in _lines(path):
         if line == "}" and len(stack) > 1:
             stack.pop()
-        elif (section := re.fullmatch(r"([\w.-]+)\s*\{", line)) and len(stack) <= DEPTH_MAX:
+        elif (section := re.fullmatch(_KEY + r"\s*\{", line)) and len(stack) <= DEPTH_MAX:
             stack[-1].children.append(Element(section[1], {}, line=number))
             stack.append(stack[-1].children[-1])
-        elif setting := re.fullmatch(r"([\w.-]+)\s*:\s*(.*)", line):
+        elif setting := re.fullmatch(_KEY + r"\s*:\s*(.*)", line):
             stack[-1].children.append(Element(setting[1], {"value": setting[2]}, line=number))
         else:
             raise ConfigError(
@@ -82,7 +89,7 @@ def read_corosync(path: Path) -> Companion:
             )
     if len(stack) > 1:
         raise found.error(stack[-1], f"the section {stack[-1].tag} is not closed; add '}}'")
-    if not found.find("totem"):
+    if not any(one.children for one in found.find("totem")):
         raise found.error(found.top, "there is no section totem; specify corosync.conf")
     return found
 
@@ -93,22 +100,33 @@ def read_booth(path: Path) -> Companion:
     ticket: Element | None = None
     for number, line in _lines(path):
         setting = re.fullmatch(
-            r"""([\w-]+)\s*=\s*(?:"([^"]*)"\s*|'([^']*)'\s*|([^#"'][^#]*))(?:#.*)?""", line
+            _KEY + r"""\s*=\s*(?:"([^"]+)"\s*|'([^']+)'\s*|([^\s#"'][^#]*))(?:#.*)?""", line
         )
         if setting is None:
             raise ConfigError(f"{path}:{number}: write KEY = VALUE; see boothd(8)")
-        value = (setting[2] or setting[3] or setting[4] or "").strip()
+        value = (setting[2] or setting[3] or setting[4]).strip()
         element = Element(setting[1], {"value": value}, line=number)
-        if element.tag not in _OF_TICKETS:
+        if _OF_BOOTH.fullmatch(element.tag):
             found.top.children.append(element)
             ticket = element if element.tag == "ticket" else ticket
+        elif element.tag not in _OF_TICKETS:
+            raise found.error(element, f"{element.tag} is no setting of boothd(8); correct or remove it")
         elif ticket is not None:
             ticket.children.append(element)
         else:
             raise found.error(element, f"{element.tag} precedes the first ticket; move it below one")
     if not found.find("site"):
         raise found.error(found.top, "there is no site; specify booth.conf")
+    _require_distinct(found, [*found.find("site"), *found.find("arbitrator")])
+    _require_distinct(found, [one for one in found.find("ticket") if value_of(one) != DEFAULTS])
     return found
+
+
+def _require_distinct(booth: Companion, settings: list[Element]) -> None:
+    firsts: dict[str, Element] = {}
+    for one in sorted(settings, key=lambda one: one.line):
+        if (first := firsts.setdefault(value_of(one), one)) is not one:
+            raise booth.error(one, f"this {one.tag} repeats line {first.line}; remove either")
 
 
 def _lines(path: Path) -> Iterator[tuple[int, str]]:

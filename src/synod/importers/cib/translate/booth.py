@@ -11,16 +11,15 @@ from typing import Final
 from synod.base.ids import is_ticket_name
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, format_span
 from synod.config.terms import parse_condition
-from synod.importers.cib.parse.companions import Companion, value_of
+from synod.importers.cib.parse.companions import DEFAULTS, Companion, value_of
 from synod.importers.cib.parse.document import Element
 from synod.importers.cib.translate.translation import Translation
 from synod.model.sites.rules import EXPIRY_USEC_MIN, SPAN_USEC_MAX
 
-_DEFAULTS: Final = "__defaults__"
 _EXPIRE_USEC: Final = 600 * USEC_PER_SEC
 """booth's default."""
-_OF_PROTOCOL: Final = ("renewal-freq", "timeout", "retries")
 _HINTS: Final = {
+    **dict.fromkeys(("renewal-freq", "timeout", "retries"), "the renewals follow from the expiry"),
     "weights": "use --prefer with the names of the sites",
     "before-acquire-handler": "let a timer set an attribute, and test that with --condition",
 }
@@ -43,13 +42,13 @@ def translate_booth(booth: Companion, result: Translation) -> list[str]:
     names, defaults = [], list[Element]()
     for ticket in booth.find("ticket"):
         name = value_of(ticket)
-        if name == _DEFAULTS:
-            defaults = ticket.children
+        if name == DEFAULTS:
+            defaults += ticket.children
             continue
-        names.append(name)
         if not is_ticket_name(name):
             result.dropped.append(booth.remark(ticket, "ticket", "its name is invalid in Synod"))
             continue
+        names.append(name)
         options = _options(booth, [*defaults, *ticket.children], result)
         result.commands.append(f"# {shlex.join(['synodctl', 'ticket', 'create', name, *options])}")
         hint = "when booth has stopped at all sites, create it with the commented command, and grant it"
@@ -69,8 +68,6 @@ def _options(booth: Companion, settings: list[Element], result: Translation) -> 
     for one in settings:
         if one.tag in _HINTS:
             result.dropped.append(booth.remark(one, one.tag, _HINTS[one.tag]))
-        elif one.tag in _OF_PROTOCOL:
-            result.dropped.append(booth.remark(one, one.tag, "the renewals follow from the expiry"))
     if value_of(last.get("mode")).lower() == "manual":
         return ["--manual"]
     expiry = _span(booth, last["expire"], EXPIRY_USEC_MIN, result) if "expire" in last else _EXPIRE_USEC

@@ -14,6 +14,7 @@ from synod.importers.cib.parse.resources import Configured
 from synod.importers.cib.translate.ocf import agent_name
 from synod.importers.cib.translate.translation import Translation
 from synod.model.attributes import MEASURE, Condition, Operator, is_attribute_name, is_built_in
+from synod.planner.core.scores import read_integer
 
 _SIGNS: Final = {
     "eq": Operator.EQUAL,
@@ -23,23 +24,34 @@ _SIGNS: Final = {
     "gt": Operator.GREATER,
     "gte": Operator.AT_LEAST,
 }
-_AGENTS: Final = {
-    "ocf:pacemaker:ping": "pingd",
-    "ocf:pacemaker:ifspeed": "ifspeed",
-    "ocf:heartbeat:ethmonitor": "ethmonitor-{}",
-}
-"""Agents that write a number from 0 upwards -> the attribute's default name, with {} for the interface."""
+_AGENTS: Final = ("ocf:pacemaker:ping", "ocf:pacemaker:ifspeed", "ocf:heartbeat:ethmonitor")
+"""Agents that write a number from 0 upwards."""
+
+
+def healthy_attribute(loaded: Loaded, one: Configured) -> tuple[str, str]:
+    """Return the attribute that a primitive writes, and its value with full connectivity; or "" twice."""
+    given = loaded.inventory.parameters(one, "")
+    match one.agent[2]:
+        case "ping" | "pingd":
+            hosts = len(given.get("host_list", "").split()) or 1
+            return given.get("name") or "pingd", str(hosts * read_integer(given.get("multiplier"), 1))
+        case "ethmonitor":
+            name = given.get("name") or f"ethmonitor-{given.get('interface')}"
+            return name, given.get("multiplier") or "1"
+        case "ifspeed":  # at 1 Gbit/s
+            return given.get("name") or "ifspeed", given.get("weight_base") or "1000"
+    return "", ""
 
 
 def measured_attributes(
     loaded: Loaded, units: Mapping[str, Configured], result: Translation
 ) -> dict[str, str]:
     """Return the attribute that each complete one of these units writes, if it writes any."""
-    names = {}
-    for unit, one in units.items():
-        if agent_name(one) in _AGENTS and unit not in result.incomplete_units:
-            given = loaded.inventory.parameters(one, "")
-            names[unit] = given.get("name") or _AGENTS[agent_name(one)].format(given.get("interface"))
+    names = {
+        unit: healthy_attribute(loaded, one)[0]
+        for unit, one in units.items()
+        if agent_name(one) in _AGENTS and unit not in result.incomplete_units
+    }
     return {unit: name for unit, name in names.items() if is_attribute_name(name) and not is_built_in(name)}
 
 

@@ -54,8 +54,11 @@ class Votes:
 def is_of_cluster(corosync: Companion, loaded: Loaded) -> bool:
     """Return whether the file lists the cluster nodes of the CIB, or no nodes at all."""
     hosts = [_host(node, loaded) for node in corosync.find("nodelist", "node")]
-    known = [host for host, node in loaded.inventory.members.nodes.items() if not node.is_remote]
-    return not hosts or sorted(hosts) == sorted(known)
+    return not hosts or sorted(hosts) == sorted(_members(loaded))
+
+
+def _members(loaded: Loaded) -> list[str]:
+    return [host for host, node in loaded.inventory.members.nodes.items() if not node.is_remote]
 
 
 def translate_corosync(loaded: Loaded, corosync: Companion | None, result: Translation) -> Votes:
@@ -63,11 +66,12 @@ def translate_corosync(loaded: Loaded, corosync: Companion | None, result: Trans
 
     Without the file, two nodes are taken to have two_node, which pcs and crm set for them.
     """
+    is_pair = len(_members(loaded)) == PAIR  # votequorum ignores two_node otherwise
     if corosync is None:
         if loaded.options.values.get("cluster-infrastructure") == "corosync":
             what = "corosync.conf of this cluster was not found"
             result.drop(loaded.configuration, what, "for its token, links and quorum device, use --corosync")
-        return Votes(is_two_node=sum(not one.is_remote for one in loaded.cluster.nodes) == PAIR)
+        return Votes(is_two_node=is_pair)
     if not is_of_cluster(corosync, loaded):
         text = f"its nodes are not those of {loaded.file}; specify the files of a single cluster"
         raise corosync.error(corosync.find("nodelist")[0], text)
@@ -81,7 +85,6 @@ def translate_corosync(loaded: Loaded, corosync: Companion | None, result: Trans
         hint = f"replace it by a witness: run 'synodctl join --role witness' on {where}"
         result.incomplete.append(corosync.remark(device, "quorum device", hint))
     is_two_node = any(map(corosync.number, corosync.find("quorum", "two_node")[-1:]))
-    is_pair = len(corosync.find("nodelist", "node")) <= PAIR  # votequorum ignores two_node otherwise
     return Votes(is_two_node=is_two_node and is_pair and not devices, has_device=bool(devices))
 
 
@@ -103,7 +106,7 @@ def _translate_token(corosync: Companion, result: Translation) -> None:
     if not tokens and not coefficients:
         return
     further = max(len(corosync.find("nodelist", "node")) - PAIR, 0)
-    msec = next(map(corosync.number, tokens), _TOKEN_MSEC)
+    msec = next(map(corosync.number, tokens), 0) or _TOKEN_MSEC
     msec += further * next(map(corosync.number, coefficients), _COEFFICIENT_MSEC)
     leases = range(DEFAULT_LEASE_USEC, LEASE_MAX + 1, USEC_PER_SEC)
     lease = Usec(next((one for one in leases if _silence(one) >= msec * USEC_PER_MSEC), LEASE_MAX))
@@ -129,13 +132,14 @@ def _translate_links(loaded: Loaded, corosync: Companion, result: Translation) -
         )
         most, name = max(most, len(links)), node_name(_host(node, loaded))
         try:
-            text = f"[Cluster]\\nAddress={parse_addresses(' '.join(map(value_of, links)))}\\n"
+            line = f"Address={parse_addresses(' '.join(map(value_of, links)))}"
         except ValueError as error:
             if len(links) > 1:
                 hint = f"{error}, so set Address= by hand; see synod.conf(5)"
                 result.incomplete.append(corosync.remark(node, f"links of {name}", hint))
             continue
-        commands.append(f"# On {name}: printf {shlex.quote(text)} | install -Dm644 /dev/stdin {_LINKS_FILE}")
+        printf = shlex.join(["printf", r"%s\n", "[Cluster]", line])
+        commands.append(f"# On {name}: {printf} | install -Dm644 /dev/stdin {_LINKS_FILE}")
     if commands:
         result.commands += commands
         hint = "run its commented command on each node, and restart synod.service there"

@@ -94,6 +94,7 @@ def translate_fencing(loaded: Loaded, machine: Machine, nodes: Nodes, result: Tr
     _write(devices, levels, result)
     result.fenced_nodes = [node for node in levels if levels[node]]
     if any(levels.values()):
+        result.tick(*loaded.option_elements(*_TIMEOUTS))
         _translate_proof(loaded, result)
     used = dict.fromkeys(name for ones in levels.values() for level in ones for name in level)
     if on_disks := [name for name in used if {f"Agent={SBD}", f"Agent={SCSI}"} & {*devices[name].settings}]:
@@ -108,11 +109,8 @@ def translate_fencing(loaded: Loaded, machine: Machine, nodes: Nodes, result: Tr
 
 def _translate_proof(loaded: Loaded, result: Translation) -> None:
     """Demand the proof of a device, as Pacemaker does unless it has a timeout for watchdog fencing."""
-    section = loaded.configuration.first("crm_config")
-    pairs = [one for one in (section.walk() if section else ()) if one.get("name") in _WATCHDOG_TIMEOUTS]
-    result.tick(
-        *pairs, *(one for one in (section.walk() if section else ()) if one.get("name") in _TIMEOUTS)
-    )
+    pairs = loaded.option_elements(*_WATCHDOG_TIMEOUTS)
+    result.tick(*pairs)
     if not any(re.match(r"\s*-?0*[1-9]", pair.get("value") or "") for pair in pairs):
         result.commands.append(f"synodctl set-property {FENCE_PROOF}=device")
 

@@ -19,8 +19,7 @@ _DIFFERENCES: Final = {
 
 def translate_quorum(loaded: Loaded, votes: Votes, result: Translation) -> None:
     """Add OnQuorumLoss=. The units must have their Instances=, and the fence devices their files."""
-    section = loaded.configuration.first("crm_config")
-    pairs = [one for one in (section.walk() if section else ()) if one.get("name") == _OPTION]
+    pairs = loaded.option_elements(_OPTION)
     origin = next(iter(pairs), loaded.configuration)
     result.tick(*pairs)
     policy = loaded.options.values.get(_OPTION, "stop").casefold()
