@@ -43,6 +43,18 @@ def differences_after(root: Path, text: str, old: str, new: str) -> list[str]:
 
 
 ALIKE = {
+    "a clone with too few instances left": cib(
+        f'<clone id="k">{meta(clone_min="2")}{services("a")}</clone>{services("b")}',
+        location("k", "n3", "-INFINITY")
+        + location("b", "n3", 50)
+        + '<rsc_order id="o" first="k" then="b"/>',
+    ),
+    "a stopped alternative": cib(
+        primitive("r", "Dummy", meta(target_role="Stopped")) + services("a", "b"),
+        '<rsc_order id="o"><resource_set sequential="false" require-all="false"><resource_ref id="r"/>'
+        '<resource_ref id="a"/></resource_set>'
+        '<resource_set><resource_ref id="b"/></resource_set></rsc_order>',
+    ),
     "ties, which Pacemaker breaks in the order of the CIB": cib(services("z", "y", "x")),
     "a follower's preference": cib(
         services("a", "b"), colocation("b", "a") + location("b", "n3", 50), more=STICKY

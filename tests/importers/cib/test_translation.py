@@ -263,7 +263,7 @@ def test_how_many_instances_have_to_be_up(cib: Path, tmp_path: Path, minimum: in
     cib.write_text(CIB.replace("</resources>", clone).replace("</constraints>", order))
     found = json.loads(call(cib, "--json=short"))
     text = found["files"]["etc/systemd/system/db.service.d/50-cib.conf"]
-    assert f"Requires={name}\n" in text
+    assert f"BindsTo={name}\n" in text
     assert f"After={name}\n" in text
     losses = " ".join(one["what"] for one in found["dropped"])
     assert "o1" not in losses

@@ -23,7 +23,7 @@ _SCORED: Final = ("Prefer", "PreferWith", "PreferApart")
 _KEPT: Final = ("FailureLimit", "FailureExpireSec", "OnUnitFailure")
 """The keys that stay in a drop-in of the address."""
 _OF_ADDRESS: Final = frozenset((*_TIES, *_EQUAL, *_SCORED, *_KEPT, "Stickiness", "Failback"))
-_OF_UNITS_ALONE: Final = frozenset(("RequiresAny", "SeparateFrom", "Uses", "Instances", "Influence"))
+_OF_UNITS_ALONE: Final = {"BindsTo", "RequiresAny", "SeparateFrom", "Uses", "Instances", "Influence"}
 """With these keys, an address may have to run where its unit does not."""
 
 

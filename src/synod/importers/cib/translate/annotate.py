@@ -24,7 +24,7 @@ from synod.importers.cib.translate.machine import Machine
 from synod.importers.cib.translate.nodes import keep_off_standby, translate_nodes
 from synod.importers.cib.translate.orders import translate_orders
 from synod.importers.cib.translate.quorum import translate_quorum
-from synod.importers.cib.translate.starts import add_starts
+from synod.importers.cib.translate.starts import add_starts, drop_stopped_alternatives
 from synod.importers.cib.translate.tickets import translate_tickets
 from synod.importers.cib.translate.translation import Translation
 from synod.importers.cib.translate.units import Units
@@ -119,6 +119,7 @@ class _Translator:
         self._describe_cluster()
         is_held = loaded.options.is_on("maintenance-mode")
         attach_addresses(units.primitives, result, is_held=is_held)
+        drop_stopped_alternatives(result)
         add_starts(result)
         result.commands += ["synodctl pause"] if is_held else []
         drop_leftovers(loaded.configuration, result)

@@ -75,6 +75,8 @@ def _order_starts(
         else:
             suffix = "Any"
         count = ""
+    # Pacemaker stops the dependents as soon as a clone has too few instances, for whatever reason.
+    is_bound = isinstance(order, Gate) and len(providers) == 1 and not order.rules & ONE_WAY
     for first in (unit for units in providers for unit in units):
         if then in result.reach(first, *_ORDERING):
             hint = f"it closes a cycle, because {first} already starts after {then}"
@@ -85,7 +87,7 @@ def _order_starts(
             continue
         result.say(then, f"After{suffix}", first + count)
         if _is_required(order):
-            result.say(then, f"Requires{suffix}", first + count)
+            result.say(then, "BindsTo" if is_bound else f"Requires{suffix}", first + count)
         if order.rules & ONE_WAY:
             result.change(element, f"{what}: symmetrical=false", f"{then} also stops when {first} does")
 

@@ -11,13 +11,26 @@ from typing import Final
 from synod.importers.cib.translate.translation import Translation
 from synod.importers.cib.translate.units import PACKAGED
 
-NEEDS: Final = ("Requires", "RequiresAny", "ColocateWith")
+NEEDS: Final = ("Requires", "BindsTo", "RequiresAny", "ColocateWith")
 """The keys that name the units without which a unit does not run."""
 
 
 def startable(result: Translation) -> list[str]:
     """Return the units that are to be started, including those that have to be completed first."""
     return [unit for unit in result.origins if result.stopped.isdisjoint(result.reach(unit, *NEEDS))]
+
+
+def drop_stopped_alternatives(result: Translation) -> None:
+    """Remove stopped units from RequiresAny=, unless that leaves none. A start would pull them in."""
+    for unit, keys in result.units.items():
+        choice = keys.get("RequiresAny", [])
+        stopped = [one for one in choice if not result.stopped.isdisjoint(result.reach(one, *NEEDS))]
+        if 0 < len(stopped) < len(choice):
+            for key in "RequiresAny", "AfterAny":
+                keys[key] = [one for one in keys[key] if one not in stopped]
+            hint = f"when you start it, add it to RequiresAny= and AfterAny= of {unit}"
+            for one in stopped:
+                result.change(result.origins[unit], f"{unit} does not count on the stopped {one}", hint)
 
 
 def add_starts(result: Translation) -> None:
