@@ -183,6 +183,11 @@ class Node:
         return self._components.barriers.is_awaited(unit)
 
     @property
+    def is_failback_delayed(self) -> bool:
+        """Whether this node will move a group when its FailbackDelaySec= is over."""
+        return self._components.planning.is_failback_delayed or self._components.floating.is_failback_delayed
+
+    @property
     def lease(self) -> Lease:
         """This node's lease."""
         return self._components.lease

@@ -21,6 +21,7 @@ Units:
 - addresses: the start and the stop of an address that a unit gains or loses.
 - grants: grants, the targets of moves, and start locks.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
+- node_checks, failback: what the results of NodeCheck= mean, and when a unit may fail back.
 - timers: the next run of a timer.
 - disks, disk_rules: what the nodes see of the devices of mounts, and where these may start.
 - job_notes: the slow and the refused jobs of a unit on each node.

@@ -4,18 +4,19 @@
 The result is a runtime attribute, which ends with the node's boot. Such a *checked* attribute differs from
 others in two ways: a running unit leaves a node whose value rules it out, and a change is an occasion for
 Failback=. A missing value is no result. It keeps a unit from starting, but stops none, so that neither a new
-annotation nor the restart of a resource agent interrupts a service.
+annotation nor the restart of a resource agent interrupts a service. While a node's first result
+is pending, OnNodeShutdown=wait goes on waiting for that node, and so does a drain that has no other target.
 """
 
-from collections.abc import Container, Mapping
-from dataclasses import replace
+from collections.abc import Container, Iterable, Mapping
 
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
-from synod.model.commands import Change
-from synod.model.rows import NodeRow, Row
+from synod.model.job_notes import JobNote
+from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges
+from synod.model.unit_state import UP_STATES
 
 
 def failed_check(spec: UnitSpec, node: NodeRow, checked: Container[str]) -> str:
@@ -36,18 +37,72 @@ def needs_check(spec: UnitSpec, edges: Edges) -> bool:
     return any(one.attribute in edges.checked_by for one in spec.where)
 
 
-def with_failbacks(change: Change, rows: Mapping[UnitName, Row], edges: Edges) -> Change:
-    """Let the units fail back whose scores depend on a checked attribute of a change, and add them to it."""
-    checked = [name for name in change.attributes if name in edges.checked_by]
-    if not checked:
-        return change
-    found = dict.fromkeys(sorted(unit for name in checked for unit in edges.tested_by.get(name, ())))
-    for unit in (queue := list(found)):
-        spec = rows[unit].spec
-        heads = [one for one in (spec.colocate_with if spec else ()) if one in rows and one not in found]
-        found |= dict.fromkeys(heads)
-        queue += heads
-    returning = [unit for unit in found if unit in edges.failing_back and rows[unit].grants]
-    for unit in returning:
-        rows[unit].may_fail_back = True
-    return replace(change, units=tuple(dict.fromkeys((*change.units, *returning))))
+def tied_to(rows: Mapping[UnitName, Row], edges: Edges, units: Iterable[UnitName]) -> list[Row]:
+    """List these units, the rest of their groups, and the per-node units that any of them follows.
+
+    A follower with Influence=no does not belong to the group of the unit that it follows. Nor do the other
+    followers of a per-node unit, unless that is one of ``units``.
+    """
+    found = {unit: rows[unit] for unit in units}
+    for row in (queue := list(found.values())):
+        heads = row.spec.colocate_with if row.spec is not None else ()
+        for name in (*heads, *edges.followed_by.get(row.unit, ())):
+            other = rows.get(name)
+            if other is None or other.spec is None or name in found:
+                continue
+            if name in heads or other.spec.has_influence:
+                found[name] = other
+                queue += [other] if other.spec.is_placed else []
+    return list(found.values())
+
+
+def concerned_by(rows: Mapping[UnitName, Row], edges: Edges, attributes: Iterable[str]) -> list[Row]:
+    """List the units whose placement depends on those of the attributes that are checked."""
+    checked = (name for name in attributes if name in edges.checked_by)
+    return tied_to(rows, edges, sorted(unit for name in checked for unit in edges.tested_by.get(name, ())))
+
+
+def pending_checks(rows: Mapping[UnitName, Row], edges: Edges, node: NodeRow) -> list[str]:
+    """List the checked attributes whose first value a node is about to get, as after its boot."""
+    return [
+        name
+        for name, units in edges.checked_by.items()
+        if node.attribute(name) is None and any(_will_report(rows[unit], node) for unit in units)
+    ]
+
+
+def _will_report(check: Row, node: NodeRow) -> bool:
+    name = node.name
+    if check.spec is None or name not in check.offered_by or barred(check.spec, node):
+        return False
+    if check.observed.get(name) in UP_STATES:
+        return not check.job_notes.get(name, JobNote()).check_error
+    is_down = name in check.failed_instances or name in check.stopped_on or check.stopped_with
+    return check.is_due and not is_down
+
+
+def is_undecided(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName, node: NodeRow) -> bool:
+    """Whether only the first result of a check is missing before a unit's group may run on a node."""
+    pending = pending_checks(rows, edges, node)
+    specs = _wanted_specs(rows, edges, unit) if pending else []
+    return any(barred(one, node) for one in specs) and not any(barred(one, node, pending) for one in specs)
+
+
+def _wanted_specs(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName) -> list[UnitSpec]:
+    """List the annotations of the wanted units of ``tied_to()``."""
+    return [row.spec for row in tied_to(rows, edges, [unit]) if row.spec is not None and row.is_wanted]
+
+
+def awaited_result(
+    rows: Mapping[UnitName, Row], edges: Edges, nodes: Iterable[NodeRow], row: Row
+) -> NodeName | None:
+    """Return the node for whose first result a unit stays on a drained node, if no other node may run it."""
+    if not edges.checked_by or not row.is_due:
+        return None
+    others = [node for node in nodes if node.may_be_granted and row.grant_on(node.name) is None]
+    others = [node for node in others if node.name in row.offered_by]
+    undecided = [node.name for node in others if is_undecided(rows, edges, row.unit, node)]
+    if not undecided:
+        return None
+    specs = _wanted_specs(rows, edges, row.unit)
+    return min(undecided) if all(any(barred(one, node) for one in specs) for node in others) else None

@@ -159,7 +159,7 @@ class Row:
     start_locks: dict[NodeName, Epoch] = field(default_factory=dict)
     """The start locks of the unit (Serialize=): the node and epoch of each grant that has the lock."""
     may_fail_back: bool = False
-    """Whether a node has returned since the unit was last placed or its spec changed (Failback=yes)."""
+    """Whether there is an occasion for Failback=yes (failback.py). A change of the spec ends it."""
     lacks: dict[str, bool] = field(default_factory=dict)
     """The words of Ticket= that are not met. Each prevents a start; True also stops a running unit."""
     is_paused: bool = False

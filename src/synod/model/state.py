@@ -19,7 +19,7 @@ from typing import assert_never
 
 from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_unit_name
-from synod.model import adoption, disk_rules, members, parents
+from synod.model import adoption, disk_rules, failback, members, parents
 from synod.model.addresses import OWNER_LEVEL, Addresses
 from synod.model.adoption import Annotations
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
@@ -103,7 +103,7 @@ from synod.model.grants import (
 from synod.model.inhibitors import InhibitorCommand
 from synod.model.instances import Instances
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, NoteJobs
-from synod.model.node_checks import with_failbacks
+from synod.model.node_checks import concerned_by
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules, attribute_change
@@ -119,9 +119,9 @@ from synod.model.unit_recovery import (
     FAILBACK_LEVEL,
     RETRY_LEVEL,
     count_failures,
+    drop_moves,
     forget,
     give_up_waiting,
-    node_changed,
     note_failure,
     pause,
     retry,
@@ -205,7 +205,7 @@ class ClusterState:
         for due in (row for row in held if row.is_due and not row.is_seen_alive):
             started = self._start_providers(due, Occasion.LOSS, index)
             change = replace(change, units=tuple(dict.fromkeys((*change.units, *started))))
-        change = with_failbacks(self._with_addresses(command, change, index), self.rows, self.edges)
+        change = self._with_failbacks(self._with_addresses(command, change, index))
         self.applied = index
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
@@ -234,6 +234,13 @@ class ClusterState:
         addresses = Addresses(self.rows, self.nodes, self.edges, self._transaction(index))
         changed = addresses.follow(filter(is_address, self.rows) if may_adopt else change.units)
         return replace(change, units=tuple(dict.fromkeys((*change.units, *changed)))) if changed else change
+
+    def _with_failbacks(self, change: Change) -> Change:
+        """Let the groups fail back that test a checked attribute of a change, and add them to it."""
+        if not change.attributes:
+            return change
+        returning = failback.allow(concerned_by(self.rows, self.edges, change.attributes), self.level)
+        return replace(change, units=tuple(dict.fromkeys((*change.units, *returning))))
 
     def _raise_level(self, level: int) -> None:
         for row in self.rows.values() if self.level < FAILBACK_LEVEL <= level else ():
@@ -555,7 +562,7 @@ class ClusterState:
         if command.boot:
             row.apply_set_node(command)
         if NodeState.ONLINE in (command.state, row.state) and command.state is not row.state:
-            units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
+            units += self._note_presence(row.name, is_back=command.state is NodeState.ONLINE)
         if row.state is NodeState.LOST and command.state is NodeState.ONLINE and self.level >= RETRY_LEVEL:
             units += retry_on(self.rows.values(), row.name)
         self._set_state(row, command.state, index)
@@ -568,6 +575,11 @@ class ClusterState:
                 unit_row.forget_node(command.node)
         touched = dict.fromkeys([*units, *self._annotations.readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
+
+    def _note_presence(self, node: NodeName, *, is_back: bool) -> list[UnitName]:
+        """Record that a node may run units again, or no longer. Return the affected units."""
+        returning = failback.allow(self.rows.values(), self.level) if is_back else []
+        return list(dict.fromkeys((*returning, *drop_moves(self.rows.values(), node))))
 
     def _set_state(self, row: NodeRow, state: NodeState, index: int) -> None:
         before, row.state, row.since = row.state, state, index
@@ -589,7 +601,7 @@ class ClusterState:
     def _drain(self, command: DrainNode) -> Change:
         row = self.nodes[command.node]
         was_drained, row.is_drained = row.is_drained, command.is_drained
-        units = node_changed(self.rows.values(), row.name, is_back=was_drained and not command.is_drained)
+        units = self._note_presence(row.name, is_back=was_drained and not command.is_drained)
         if command.is_drained:
             units += give_up_waiting(self.rows.values(), row.name)
         elif was_drained and self.level >= RETRY_LEVEL:
@@ -719,12 +731,21 @@ class ClusterState:
         obstacle = barred(row.spec, self.nodes[command.node])
         if obstacle:
             return Change(refusal=f"'{command.unit}' may not run on '{command.node}': {obstacle}")
-        return Change(units=record_move(self.rows, command, index))
+        units = record_move(self.rows, command, index)
+        for unit in units if self.level >= FAILBACK_LEVEL else ():
+            self.rows[unit].may_fail_back = False
+        return Change(units=units)
 
     def _plan(self, command: Plan, index: int) -> Change:
         if command.revision != self.revision:
             return Change(refusal=f"the plan is for revision {command.revision}, not {self.revision}")
-        return Change(units=carry_out(self.rows, self.nodes, command, index))
+        occasions = (
+            failback.after_plan(self.rows, self.edges, command) if self.level >= FAILBACK_LEVEL else {}
+        )
+        units = carry_out(self.rows, self.nodes, command, index)
+        for unit in filter(occasions.__contains__, units):
+            self.rows[unit].may_fail_back = occasions[unit]
+        return Change(units=units)
 
     def _release(self, command: Release, index: int) -> Change:
         row = self.rows.get(command.unit)

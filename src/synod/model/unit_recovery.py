@@ -232,20 +232,15 @@ def give_up_waiting(rows: Iterable[Row], node: NodeName) -> list[UnitName]:
     return [row.unit for row in found]
 
 
-def node_changed(rows: Iterable[Row], node: NodeName, *, is_back: bool) -> list[UnitName]:
-    """Record that a node may run units again, or no longer. Return the affected units.
+def drop_moves(rows: Iterable[Row], node: NodeName) -> list[UnitName]:
+    """Drop the moves to a node that may run units again, or no longer. Return the affected units.
 
-    Units with Failback=yes may move back to a returning node. A move to the node that has not begun is
-    dropped, because an administrator would not expect it to happen later.
+    An administrator would not expect a move that has not begun to happen later.
     """
-    found = list[UnitName]()
-    for row in rows:
-        fails_back = is_back and row.spec is not None and row.spec.fails_back and bool(row.grants)
-        if fails_back or row.pin == node:
-            row.may_fail_back = row.may_fail_back or fails_back
-            row.pin = None if row.pin == node else row.pin
-            found.append(row.unit)
-    return found
+    found = [row for row in rows if row.pin == node]
+    for row in found:
+        row.pin = None
+    return [row.unit for row in found]
 
 
 def pause(rows: Mapping[UnitName, Row], *, is_paused: bool, index: int) -> tuple[UnitName, ...]:

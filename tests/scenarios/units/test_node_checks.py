@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """NodeCheck=: a check that runs on all candidates decides where exclusive and floating units run."""
 
+from dataclasses import replace
+
 import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import MoveTo, PauseAll, StartUnits, StopUnits
+from synod.engine.protocol.requests import Drain, MoveTo, NoteCheckError, PauseAll, StartUnits, StopUnits
+from synod.model.spec import UnitSpec
 from tests.scenarios.floating.groups import isolate
 from tests.scenarios.helpers import (
     SEC,
@@ -33,7 +36,11 @@ def passing(world: CheckedWorld, nodes: str) -> None:
 
 
 def started(fit: str, nodes: str = "abc", **keys: object) -> CheckedWorld:
-    world = cluster(CHECK, spec("web", wants="check", **keys), nodes=nodes)
+    return started_with([CHECK], fit, nodes, **keys)
+
+
+def started_with(others: list[UnitSpec], fit: str, nodes: str = "abc", **keys: object) -> CheckedWorld:
+    world = cluster(*others, spec("web", wants="check", **keys), nodes=nodes)
     passing(world, fit)
     world.run(3 * SEC)
     assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=bool(fit))).status == 0
@@ -217,9 +224,10 @@ def test_the_last_machine_of_a_pair_checks_itself_after_a_boot() -> None:
     moves_to(world, "a")
 
 
-def test_a_failback_waits_for_its_delay_and_a_takeover_does_not() -> None:
+@both_kinds
+def test_a_failback_waits_for_its_delay_and_a_takeover_does_not(kind: dict[str, object]) -> None:
     keys = {"prefer": "a:20 b:10", "fails_back": True, "failback_delay_usec": 30 * SEC}
-    world = started("ab", where="fit=1", **keys, **KINDS["floating"])
+    world = started("ab", where="fit=1", **keys, **kind)
     for usec in (20 * SEC, 29 * SEC):  # a new failure begins the delay again
         passing(world, "b")
         moves_to(world, "b")
@@ -227,3 +235,151 @@ def test_a_failback_waits_for_its_delay_and_a_takeover_does_not() -> None:
         passing(world, "ab")
         stays(world, "b", usec)
     moves_to(world, "a", 4 * SEC)
+
+
+@both_kinds
+def test_a_delayed_failback_goes_to_the_best_node_in_one_move(kind: dict[str, object]) -> None:
+    keys = {"prefer": "a:20 b:10", "fails_back": True, "failback_delay_usec": 10 * SEC}
+    world = started("c", where="fit=1", **keys, **kind)
+    passing(world, "bc")
+    stays(world, "c", 6 * SEC)
+    passing(world, "abc")
+    stays(world, "c", 10 * SEC)
+    moves_to(world, "a")
+    stays(world, "a")
+
+
+def test_a_new_leader_begins_the_delay_again() -> None:
+    keys = {"prefer": "c:20", "fails_back": True, "failback_delay_usec": 20 * SEC}
+    world = started("b", where="fit=1", **keys)
+    passing(world, "bc")
+    stays(world, "b", 10 * SEC)
+    assert world.leader() is world["a"]
+    world["a"].power_cut()
+    stays(world, "b", 19 * SEC)
+    moves_to(world, "c", 10 * SEC)
+
+
+FOLLOWS = {"requires": "db", "after": "db", "colocate_with": "db"}
+
+
+@both_kinds
+@pytest.mark.parametrize(
+    ("db", "web", "home"),
+    [
+        ({"prefer": "fit=1:10"}, {"fails_back": True}, "a"),
+        ({"fails_back": True}, {"prefer": "fit=1:10"}, "a"),
+        ({"prefer": "fit=1:10", "stickiness": 10}, {"fails_back": True}, "b"),
+        ({"prefer": "fit=1:10", "stickiness": 5, "fails_back": True}, {"stickiness": 5}, "b"),
+        ({"prefer": "fit=1:10", "stickiness": 4, "fails_back": True}, {"stickiness": 5}, "a"),
+        ({"prefer": "fit=1:10", "failback_delay_usec": 60 * SEC}, {"fails_back": True}, "b"),
+        ({"prefer": "fit=1:10"}, {"fails_back": True, "has_influence": False}, "b"),
+        ({"fails_back": True}, {"prefer": "fit=1:10", "has_influence": False}, "b"),
+        ({"prefer": "fit=1:10", "fails_back": True}, {"stickiness": 50, "has_influence": False}, "a"),
+    ],
+)
+def test_the_whole_group_decides_on_a_failback(
+    kind: dict[str, object], db: dict[str, object], web: dict[str, object], home: str
+) -> None:
+    world = started_with([CHECK, spec("db", **db, **kind)], "b", **FOLLOWS, **web, **kind)
+    assert synodctl(world, "a", MoveTo(unit=u("db"), node=NodeName("b"))).status == 0
+    moves_to(world, "b")
+    passing(world, "a")
+    world.run(5 * SEC)
+    stays(world, home)
+
+
+@both_kinds
+def test_the_check_of_a_per_node_unit_brings_its_follower_back(kind: dict[str, object]) -> None:
+    db = spec("db", instances=None, where="fit=1", wants="check")
+    world = started_with([CHECK, db], "ab", **FOLLOWS, prefer="a:10", fails_back=True, **kind)
+    for nodes, home in (("b", "b"), ("ab", "a")) * 2:
+        passing(world, nodes)
+        moves_to(world, home, 10 * SEC)
+        stays(world, home, 5 * SEC)
+
+
+@both_kinds
+@pytest.mark.parametrize("slow", ["db", "web"])
+def test_a_result_during_a_failback_is_not_lost(kind: dict[str, object], slow: str) -> None:
+    db = spec("db", where="fit=1", wants="check", prefer="a:20 b:10", **kind)
+    world = started_with([CHECK, db], "c", **FOLLOWS, fails_back=True, **kind)
+    behave(world, slow, "c", stop_usec=5 * SEC)
+    passing(world, "bc")
+    moves_to(world, "")
+    passing(world, "abc")
+    moves_to(world, "a", 10 * SEC)
+    stays(world, "a")
+
+
+# A node that has no result yet
+
+
+SLOW = replace(CHECK, health_rise=15, health_threshold=15)
+
+
+def rebooted(world: CheckedWorld, node: str) -> None:
+    boots = world[node].boots
+    world[node].shut_down(is_reboot=True)
+    becomes(world, lambda: world[node].boots > boots and world.is_settled(NodeName(node)), "it is back")
+
+
+@pytest.mark.parametrize("tester", ["db", "web"])
+@pytest.mark.parametrize(("fit", "home"), [("abc", "b"), ("c", "c")])
+def test_the_wait_for_a_node_lasts_until_its_first_result(tester: str, fit: str, home: str) -> None:
+    keys: dict[str, dict[str, object]] = {"db": {}, "web": {}} | {tester: {"where": "fit=1"}}
+    db = spec("db", wants="check", shutdown_wait_usec=None, **keys["db"])
+    world = cluster(SLOW, db, spec("web", **FOLLOWS, **keys["web"]))
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.run(3 * SEC)
+    assert synodctl(world, "a", MoveTo(unit=u("db"), node=NodeName("b"))).status == 0
+    moves_to(world, "b")
+    passing(world, fit)
+    rebooted(world, "b")
+    stays(world, "", 10 * SEC)
+    moves_to(world, home, 10 * SEC)
+
+
+@both_kinds
+@pytest.mark.parametrize("fit", ["bc", "c"])
+def test_a_drain_waits_for_the_first_result_of_the_only_other_node(
+    kind: dict[str, object], fit: str
+) -> None:
+    db = spec("db", **kind)
+    world = started_with([SLOW, db], "bc", **FOLLOWS, where="fit=1", **kind)
+    world.run(5 * SEC)
+    rebooted(world, "b")
+    moves_to(world, "c")
+    passing(world, fit)
+    world.run(SEC)
+    assert any("could not fail over from c" in one.line for one in world.problems(NodeName("a")))
+    drain = world.synodctl("a", Drain(node=NodeName("c"), is_drained=True, is_waiting=True))
+    stays(world, "c", 8 * SEC)
+    assert (world.wait(drain).status == 0) is ("b" in fit)
+    assert where(world, "web") == fit.replace("c", "")
+
+
+def break_check(world: CheckedWorld, node: str) -> None:
+    """Act as the monitor does when it cannot execute the command."""
+    world[node]._checking.clear()
+    synodctl(world, node, NoteCheckError(unit=u("check"), error="no such file"))
+
+
+@both_kinds
+def test_a_node_that_cannot_run_its_check_yields_to_one_that_passes(kind: dict[str, object]) -> None:
+    world = started("a", where="fit=1", **kind)
+    break_check(world, "a")
+    stays(world, "a")
+    passing(world, "b")
+    moves_to(world, "b")
+    stays(world, "b")
+
+
+@both_kinds
+def test_a_command_that_no_node_can_run_stops_nothing(kind: dict[str, object]) -> None:
+    world = started("abc", where="fit=1", **kind)
+    home = where(world, "web")
+    for node in home + "abc".replace(home, ""):
+        break_check(world, node)
+        stays(world, home, SEC)
+    stays(world, home)

@@ -37,6 +37,7 @@ _EXCLUSIVE_KEYS: Final = (
     "PreferWith",
     "PreferApart",
     "Failback",
+    "FailbackDelaySec",
     "OnStopFailure",
     "OnNodeShutdown",
     "MoveMode",
@@ -248,8 +249,6 @@ def _idle_keys(view: View, spec: UnitSpec, annotation: Annotation) -> Iterator[t
 
 def _idle_policies(spec: UnitSpec) -> Iterator[tuple[str, str]]:
     """Like _idle_keys(), for the keys that only some kinds of units follow."""
-    if not spec.is_floating:
-        yield "FailbackDelaySec", "without AllowOverlap=yes"
     if spec.is_floating:
         yield from ((key, "with AllowOverlap=yes") for key in ("Priority", "RogueCopy"))
     elif not spec.is_exclusive:

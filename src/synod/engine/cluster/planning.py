@@ -11,13 +11,16 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_SEC, Usec, sooner
 from synod.engine.context.budget import PAUSE_USEC
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.row_index import RowIndex
 from synod.engine.context.view import NodeView
+from synod.model.node_checks import concerned_by
+from synod.model.rows import Row
 from synod.model.state import Change
 from synod.planner.units.capacity import is_waiting
+from synod.planner.units.failback import Route, delayed_routes
 from synod.planner.units.placer import in_turn
 from synod.planner.units.plan import concerned, plan
 
@@ -25,6 +28,10 @@ SLICES_PER_PIECE: Final = 4
 """The size of a piece, in slices of context/budget.py. A placement costs a quarter of a start."""
 TIMEOUT_USEC: Final = Usec(2 * USEC_PER_SEC)
 """The time after which a plan that is not committed is made again."""
+
+
+def _has_delay(row: Row) -> bool:
+    return row.spec is not None and row.spec.failback_delay_usec > 0 and bool(row.grants)
 
 
 class Planning:
@@ -49,15 +56,38 @@ class Planning:
         """The units that the current pass has yet to plan, in order."""
         self._is_proposing = False
         self._resume_at: Usec | None = None
+        self._with_delay = view.add_index(_has_delay)
+        self._ripe_at: dict[Route, Usec] = {}
+        """When FailbackDelaySec= ends, for the routes that are still delayed. A new leader begins again."""
+        self._ripe: dict[Route, None] = {}
+
+    @property
+    def is_failback_delayed(self) -> bool:
+        """Whether a group waits for the end of its FailbackDelaySec=."""
+        return bool(self._ripe_at)
 
     @property
     def deadline(self) -> Usec | None:
-        """When the pass continues after a piece that needed no entry."""
-        return self._resume_at
+        """When the pass continues after a piece that needed no entry, or a delay ends."""
+        return sooner(self._resume_at, min(self._ripe_at.values())) if self._ripe_at else self._resume_at
 
     def tick(self) -> None:
-        """Let reconcile() plan the next piece."""
+        """Let reconcile() plan the next piece, and the failbacks that are due."""
         self._resume_at = None
+        for route in [route for route, at in self._ripe_at.items() if at <= self._view.now]:
+            del self._ripe_at[route]
+            self._ripe[route] = self._unplanned[route.unit] = None
+
+    def _time_failbacks(self) -> None:
+        """Begin the delay for each node that has become a better one, and forget those that have ceased."""
+        view = self._view
+        routes = delayed_routes(view.state, self._placed.read()) if self._with_delay.read() else {}
+        self._ripe = {route: None for route in self._ripe if route in routes}
+        self._ripe_at = {
+            route: self._ripe_at.get(route, Usec(view.now + delay))
+            for route, delay in routes.items()
+            if route not in self._ripe
+        }
 
     def begin_again(self) -> None:
         """Plan every unit, because this node has become the leader or a node has changed."""
@@ -72,6 +102,11 @@ class Planning:
         self._mark((*change.units, *change.offered))
         if testers:  # they may have kept distant units from being placed, through colocation or capacity
             self._mark((*testers, *self._waiting.read()))
+        state = self._view.state
+        if state.edges.checked_by:  # a group may wait for a first result, or for a check that will give none
+            specs = (self._view.row(unit).spec for unit in change.units)
+            names = (*change.attributes, *(spec.node_check for spec in specs if spec is not None))
+            self._mark(row.unit for row in concerned_by(state.rows, state.edges, names))
 
     def _mark(self, units: Iterable[UnitName]) -> None:
         self._unplanned |= dict.fromkeys(units)
@@ -79,15 +114,20 @@ class Planning:
     def reconcile(self) -> None:
         """Plan the next piece, unless an earlier plan is still unsettled."""
         state = self._view.state
-        if not self._view.is_leading or self._is_proposing or self._resume_at is not None:
+        if not self._view.is_leading:
+            self._ripe_at.clear()
+            self._ripe.clear()
+            return
+        if self._is_proposing or self._resume_at is not None:
             return
         if self._unplanned and not self._rest:
+            self._time_failbacks()
             rows = (state.rows[unit] for unit in concerned(state, self._unplanned) if unit in state.rows)
             self._unplanned, self._rest = {}, [row.unit for row in in_turn(rows)]
         if not self._rest:
             return
         piece = self._take_piece()
-        draft = plan(state, piece, self._placed.read)
+        draft = plan(state, piece, self._placed.read, self._ripe)
         if draft is None:
             if self._rest or self._unplanned:
                 self._resume_at = Usec(self._view.now + PAUSE_USEC)

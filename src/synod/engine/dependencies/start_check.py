@@ -542,6 +542,9 @@ class StartCheck:
         row = self._view.row(unit)
         for name in row.spec.colocate_with if row.spec is not None and not row.grants else ():
             partner = self._view.row(name)
+            holders = self._readiness.holders(name) if partner.is_per_node else ()
+            if holders and not partner.is_seen_up:  # the planner goes by the log, which comes a moment later
+                return CheckResult(Outlook.WAITING, f"{unit} is being placed")
             if name in path or not partner.is_wanted or self._readiness.is_up(name):
                 continue
             result = self.evaluate(name, path)
@@ -568,7 +571,9 @@ class StartCheck:
         refusals, home = self.eligibility.refusals(unit), awaited(self._view.state, row)
         if home is not None:
             hint = f"to start it elsewhere, run: systemctl start {unit}"
-            text = f"{unit} waits for {home}, which was shut down; {hint}"
+            is_back = self._view.state.nodes[home].state is NodeState.ONLINE
+            why = "has not been checked yet (NodeCheck=)" if is_back else "was shut down"
+            text = f"{unit} waits for {home}, which {why}; {hint}"
             return CheckResult(Outlook.WAITING, text, has_no_node=True)
         if all(refusals.values()) and not self.eligibility.awaits_group(row):
             return self._without_node(row, refusals)

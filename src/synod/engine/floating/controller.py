@@ -22,9 +22,10 @@ from synod.engine.protocol.claims import CLAIM_TRANSITIONS, Claim, ClaimInput
 from synod.engine.protocol.messages import Offer
 from synod.engine.units.node_checks import NodeChecks
 from synod.model.commands import Desired, NodeState
+from synod.model.node_checks import awaited_result
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import is_address
-from synod.planner.units import floating
+from synod.planner.units import failback, floating
 
 DEFER_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long a vacant group is left to a better node, which may be starting a provider."""
@@ -60,6 +61,8 @@ class _Group:
     """If the group tests a NodeCheck=: this node's score, and each node's score and missing units."""
     better_since: dict[NodeName, Usec] = field(default_factory=dict)
     """The nodes to which the group would fail back, but for FailbackDelaySec=."""
+    ripe_at: int = 0
+    """When that delay is over for the best of them."""
     doubted: dict[NodeName, None] = field(default_factory=dict)
     """The nodes that may have announced the group's addresses since this node did."""
 
@@ -236,7 +239,8 @@ class FloatingUnits:
         has_left = node.state is NodeState.LEFT or self._is_refused
         is_departing = view.is_shutting_down or view.is_leaving or has_left
         is_kept = is_holding and view.state.is_paused
-        is_closed = (node.is_drained or view.is_agent_ending) and not is_kept
+        is_drained = node.is_drained and not (is_holding and self._awaits_successor(wanted))
+        is_closed = (is_drained or view.is_agent_ending) and not is_kept
         is_unclear = any(view.observed(unit).is_unclear for unit in group.specs)
         is_hung = (is_unclear or (node.is_unresponsive and node.is_same_boot(view.boot))) and not is_holding
         is_open = not (is_departing or is_closed or is_hung)
@@ -264,9 +268,17 @@ class FloatingUnits:
             has_booted_alone=is_holding and view.now < group.substitute_until and group.has_booted_alone,
         )
 
+    def _awaits_successor(self, wanted: list[UnitName]) -> bool:
+        """Whether the only other node for a group has yet to be checked."""
+        state = self._view.state
+        rows = map(self._view.row, wanted)
+        return any(awaited_result(state.rows, state.edges, state.nodes.values(), row) for row in rows)
+
     def _tests(self, group: _Group, attributes: Iterable[str]) -> bool:
+        """Whether a unit of a group tests one of these attributes, or a per-node unit that it follows."""
         tested_by = self._view.state.edges.tested_by
-        return any(unit in group.specs for name in attributes for unit in tested_by.get(name, ()))
+        testers = {unit for name in attributes for unit in tested_by.get(name, ())}
+        return any(not testers.isdisjoint((unit, *one.colocate_with)) for unit, one in group.specs.items())
 
     def _may_bid(self, group: _Group, election: Election, *, is_wanted: bool) -> bool:
         view = self._view
@@ -324,16 +336,16 @@ class FloatingUnits:
         is_alone = not any(offer.is_ready for offer in election.others.values())
         if not own.is_fit and not (view.is_agent_ending and is_alone and not view.is_shutting_down):
             return "this node cannot run it any more"
-        failing_back = [spec.staying_score for spec in group.specs.values() if spec.fails_back]
+        fails_back = any(spec.fails_back for spec in floating.influential(group.specs.values()))
         if election.holders:
-            survivor = election.surviving_holder(fails_back=bool(failing_back))
+            survivor = election.surviving_holder(fails_back=fails_back)
             return "" if survivor == view.me else f"it also runs on {survivor}"
-        stickiness = min(failing_back, default=0)
-        returned = self._failback_targets(group, election, stickiness) if failing_back else []
-        return election.reason_to_move(returned, stickiness, is_paused=view.state.is_paused)
+        target = self._failback_target(group, election) if fails_back else None
+        return election.reason_to_move(target, is_paused=view.state.is_paused)
 
-    def _failback_targets(self, group: _Group, election: Election, stickiness: int) -> list[NodeName]:
-        """List the nodes that have returned or were rated anew, and have been better for long enough."""
+    def _failback_target(self, group: _Group, election: Election) -> NodeName | None:
+        """Return the best of the nodes that have returned or were rated anew, once the delay is over."""
+        specs = floating.influential(group.specs.values())
         now, own = self._view.now, election.own
         for name, offer in (
             election.others.items() if self._tests(group, self._view.state.edges.checked_by) else ()
@@ -341,15 +353,19 @@ class FloatingUnits:
             rating = own.score, offer.score, offer.missing
             if group.ratings.setdefault(name, rating) != rating:
                 group.returned[name] = None
+        least = own.score + floating.staying_score(specs)
         group.better_since = {
             name: group.better_since.get(name, now)
             for name, offer in election.others.items()
-            if name in group.returned and offer.is_ready and offer.score > own.score + stickiness
+            if name in group.returned
+            and offer.is_ready
+            and offer.missing <= own.missing
+            and offer.score > least
         }
-        delay_usec = max(spec.failback_delay_usec for spec in group.specs.values())
-        for since in group.better_since.values():
-            self._wake_at(since + delay_usec)
-        return [name for name, since in group.better_since.items() if since + delay_usec <= now]
+        best = election.best_of(group.better_since)
+        group.ripe_at = 0 if best is None else group.better_since[best] + failback.delay_usec(specs)
+        self._wake_at(group.ripe_at)
+        return best if group.ripe_at <= now else None
 
     def _follow_peers(
         self, group: _Group, others: dict[NodeName, Offer], waits: dict[NodeName, Usec]
@@ -380,6 +396,11 @@ class FloatingUnits:
         for unit in filter(is_address, group.specs) if cleared else ():
             if view.observed(unit).is_up and not view.jobs.is_being_stopped(unit):
                 view.jobs.run("reload", unit)  # synod-address@ announces the address again
+
+    @property
+    def is_failback_delayed(self) -> bool:
+        """Whether a group that this node holds waits for the end of its FailbackDelaySec=."""
+        return any(group.claim is Claim.HOLDING and group.ripe_at > self._view.now for group in self._groups)
 
     @property
     def is_handing_over(self) -> bool:

@@ -6,7 +6,7 @@ claim of their own. Of two nodes that bid at the same time, each therefore sees 
 compared only by their own values, so that nodes with different copies of the log agree on the better one.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from synod.base.ids import NodeName
@@ -77,12 +77,12 @@ class Election:
 
         return max((self.me, *self.holders), key=rank)
 
-    def reason_to_move(self, returned: Collection[NodeName], stickiness: int, *, is_paused: bool) -> str:
-        """Return why the holder should leave the group to another node, or "".
+    def best_of(self, names: Iterable[NodeName]) -> NodeName | None:
+        """Return the one of these other nodes that would win an election."""
+        return max(names, key=lambda name: _rank(name, self.others[name]), default=None)
 
-        ``returned`` lists the nodes to which the group may fail back, if their score is higher by more than
-        ``stickiness``.
-        """
+    def reason_to_move(self, failback_target: NodeName | None, *, is_paused: bool) -> str:
+        """Return why the holder should leave the group to another node, or ""."""
         own = self.own
         for name, offer in self.others.items():
             if not offer.is_ready or offer.revision != own.revision or offer.missing > own.missing:
@@ -91,7 +91,7 @@ class Election:
                 return f"it was moved to {name}"
             if offer.missing < own.missing and not is_paused:
                 return f"{name} can run more of its units"
-            if name in returned and offer.score > own.score + stickiness and not is_paused:
+            if name == failback_target and not is_paused:
                 return f"Failback=yes, and its preferred node {name} is back"
         return ""
 

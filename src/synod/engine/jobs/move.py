@@ -19,6 +19,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import FAILURE_USEC, CheckResult, Outlook, StartCheck, delay_on
 from synod.engine.protocol.effects import Reply, ShowStatus
 from synod.model.commands import Desired, MoveUnit
+from synod.model.node_checks import awaited_result
 from synod.model.rows import Row
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.planner.units.floating import group_of, pin
@@ -211,10 +212,17 @@ class MoveReplies:
             if standby := awaited_standby(state, row, state.nodes[wait.node]):
                 text = f"{unit} stays on {wait.node} until the standby on {standby} has caught up"
                 yield CheckResult(Outlook.WAITING, text)
+            yield from self._awaited_results(wait, row)
             yield CheckResult(Outlook.UNSATISFIABLE, f"{unit} stays on {wait.node}{_cause(row, wait)}")
         elif not wait.is_drain and (others := [node for node in nodes if node != wait.node]):
             text = f"{unit} runs on {others[0]}, not on {wait.node}{_cause(row, wait)}"
             yield CheckResult(Outlook.UNSATISFIABLE, text)
+
+    def _awaited_results(self, wait: _Wait, row: Row) -> Iterator[CheckResult]:
+        state = self._view.state
+        if wait.is_drain and (node := awaited_result(state.rows, state.edges, state.nodes.values(), row)):
+            text = f"{row.unit} stays on {wait.node} until {node} has been checked (NodeCheck=)"
+            yield CheckResult(Outlook.WAITING, text)
 
     def _floating_problems(self, wait: _Wait, row: Row) -> Iterator[CheckResult]:
         state, unit = self._view.state, row.unit
@@ -225,6 +233,7 @@ class MoveReplies:
             where = f"stays on {wait.node}" if wait.is_drain else f"runs on {wrong[0]}, not on {wait.node}"
             yield CheckResult(Outlook.UNSATISFIABLE, f"{unit} {where}{_cause(row, wait)}")
         elif wrong:
+            yield from self._awaited_results(wait, row)
             yield CheckResult(Outlook.WAITING, f"waiting for {unit} to stop on {wrong[0]}")
         elif unit in wait.expected and not any(row.observed[name] == "active" for name in nodes):
             result = self._start_check.evaluate(unit)

@@ -11,6 +11,7 @@ from dataclasses import replace
 from synod.base.ids import NodeName, UnitName
 from synod.engine.node import Node
 from synod.model.commands import Desired, NodeState
+from synod.model.node_checks import pending_checks
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -65,14 +66,16 @@ def _is_meant_to_move(state: ClusterState, row: Row, spec: UnitSpec) -> bool:
     """Whether the annotations of a group leave it more nodes than the unit has instances.
 
     The Where= of a role follows the state of its copies, so it is no choice of the administrator. A name in
-    Nodes= counts even if it is no member, unless it may belong to another site.
+    Nodes= counts even if it is no member, unless it may belong to another site. So does a node that has
+    yet to be checked.
     """
     specs = [member.spec for member in _group(state, row) if member.spec is not None]
     specs = [replace(one, where=()) if one.needs_score else one for one in specs]
     count, workers = 0 if spec.tickets else sum(name not in state.nodes for name in spec.nodes), 0
     for other in state.nodes.values():
         workers += other.is_worker
-        count += other.is_worker and not any(barred(one, other) for one in specs)
+        pending = pending_checks(state.rows, state.edges, other)
+        count += other.is_worker and not any(barred(one, other, pending) for one in specs)
         if workers > 1 and count > (spec.instances or 0):
             return True
     return False

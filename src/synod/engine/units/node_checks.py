@@ -4,6 +4,9 @@
 The monitor counts the successes and failures, and repeats its result after every run. So nothing is saved
 for the next agent, which goes by the log until it has a result. model/node_checks.py has the consequences.
 
+A command that cannot be executed gives no result. That counts as a failure only where another node can stand
+in, so that a mistyped command stops no service, and yet an old result keeps no unit from a node that passes.
+
 Floating units use the results directly, because their election needs no quorum.
 """
 
@@ -11,7 +14,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
@@ -19,8 +22,9 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.requests import NodeChecked
 from synod.model.attributes import FAILED, PASSED
 from synod.model.commands import Change, SetAttribute
-from synod.model.node_checks import failed_check
-from synod.model.rows import NodeRow, boot_of
+from synod.model.job_notes import JobNote
+from synod.model.node_checks import concerned_by, failed_check
+from synod.model.rows import NodeRow, barred, boot_of
 from synod.model.spec import UnitSpec
 
 FIRST_RESULT_USEC: Final = Usec(5 * USEC_PER_SEC)
@@ -41,19 +45,23 @@ class NodeChecks:
         """What the log is to have. "" removes an attribute whose check no longer exists."""
         self._awaited_until: dict[UnitName, Usec] = {}
         """For the units that are meant to run and have no result yet."""
+        self._unchecked_until: dict[UnitName, Usec] = {}
+        """For the units whose command cannot be executed: when that may count as a failure."""
         self._proposed: dict[str, None] = {}
         self._refused: dict[str, str] = {}
         """The values that the log has refused, because the node has too many attributes."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When a first result is no longer awaited."""
-        return min((at for at in self._awaited_until.values() if at > self._view.now), default=None)
+        """When a first result is no longer awaited, or the lack of results may count as a failure."""
+        times = (*self._awaited_until.values(), *self._unchecked_until.values())
+        return min((at for at in times if at > self._view.now), default=None)
 
     def handle(self, request: NodeChecked) -> None:
         """Take a result from the monitor, unless its unit has gone down since."""
         self._index()
         if request.unit in self._attributes and self._view.observed(request.unit).is_up:
+            self._unchecked_until.pop(request.unit, None)
             self._record(request.unit, has_passed=request.has_passed)
 
     def reconcile(self) -> None:
@@ -68,6 +76,8 @@ class NodeChecks:
             is_shared = unit not in self._results and name in self._values
             if has_run and not (seen.is_up or seen.is_unclear or is_shared):
                 self._record(unit, has_passed=False)
+            if self._has_given_way(unit, name):
+                self._record(unit, has_passed=False)
             if unit in self._results or not (seen.is_up or view.row(unit).is_wanted):
                 self._awaited_until.pop(unit, None)
             else:
@@ -80,6 +90,33 @@ class NodeChecks:
             elif not value:
                 del self._values[name]
 
+    def _has_given_way(self, unit: UnitName, name: str) -> bool:
+        """Whether a check has long been impossible here, and other nodes can run the units that test it."""
+        view, spec = self._view, self._view.specs[unit]
+        if not (view.is_current and self._is_unchecked(unit, view.me)):
+            self._unchecked_until.pop(unit, None)
+            return False
+        # One more interval lets all other nodes report the same error.
+        span = (spec.health_threshold + 1) * spec.health_interval_usec
+        if view.now < self._unchecked_until.setdefault(unit, Usec(view.now + span)):
+            return False
+        others = [
+            node
+            for node in view.state.nodes.values()
+            if node.may_be_granted
+            and node.attribute(name) == PASSED
+            and not self._is_unchecked(unit, node.name)
+        ]
+        testers = concerned_by(view.state.rows, view.state.edges, [name])
+        return bool(others) and all(
+            any(node.name in row.offered_by and not barred(row.spec, node) for node in others)
+            for row in testers
+            if row.spec is not None and view.observed(row.unit).is_up
+        )
+
+    def _is_unchecked(self, unit: UnitName, node: NodeName) -> bool:
+        return bool(self._view.row(unit).job_notes.get(node, JobNote()).check_error)
+
     def _index(self) -> None:
         specs = self._view.specs
         if specs is self._indexed:
@@ -91,6 +128,7 @@ class NodeChecks:
             if self._attributes.get(unit) != name:
                 self._results.pop(unit, None)
                 self._awaited_until.pop(unit, None)
+                self._unchecked_until.pop(unit, None)
                 self._combine(name)
 
     def _record(self, unit: UnitName, *, has_passed: bool) -> None:

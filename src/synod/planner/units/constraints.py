@@ -13,6 +13,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.model import adoption, disk_rules
 from synod.model.attributes import INFINITY, format_score, is_number
 from synod.model.commands import FINISHED_NORMALLY, SKIPPED, Desired, NodeState, StopReason
+from synod.model.node_checks import is_undecided
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -113,9 +114,15 @@ def _passing(
 
 
 def awaited(state: ClusterState, row: Row) -> NodeName | None:
-    """Return the node for which a unit waits (OnNodeShutdown=wait), or None once that node is online."""
+    """Return the node for which a unit waits (OnNodeShutdown=wait), or None once that node is back.
+
+    A node is back when it is online, and has the results of the checks that the unit's group needs.
+    """
     node = state.nodes.get(row.awaited) if row.awaited is not None else None
-    return node.name if node is not None and node.state is not NodeState.ONLINE else None
+    if node is None:
+        return None
+    is_away = node.state is not NodeState.ONLINE or is_undecided(state.rows, state.edges, row.unit, node)
+    return node.name if is_away else None
 
 
 def _unfit(node: NodeRow) -> str:

@@ -5,18 +5,54 @@ The score of a group is the sum of the scores with which the planner places its 
 default of Stickiness= does not count (``UnitSpec.staying_score``). Source: synod-unit(5), "Failback=".
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import replace
+from typing import NamedTuple
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
 from synod.model.rows import Row
+from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit_state import UP_STATES
 from synod.planner.core.scores import add
 from synod.planner.units.groups import members, refusals
 from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer
+
+
+class Route(NamedTuple):
+    """A failback of the instance of a unit on ``home``, with its group."""
+
+    unit: UnitName
+    home: NodeName
+    target: NodeName
+
+
+def delay_usec(specs: Iterable[UnitSpec | None]) -> int:
+    """Return the FailbackDelaySec= of a group: the longest of its units."""
+    return max((spec.failback_delay_usec for spec in specs if spec is not None), default=0)
+
+
+def candidates(state: ClusterState, row: Row) -> Iterator[tuple[NodeName, list[Row]]]:
+    """Yield the nodes from which a unit may fail back now, each with its group there."""
+    if row.may_fail_back and row.is_due and row.spec is not None and len(row.grants) == row.spec.instances:
+        for home in row.hosts():
+            if group := movable_group(state, row, home):
+                yield home, group
+
+
+def delayed_routes(state: ClusterState, placed: Mapping[UnitName, tuple[NodeName, ...]]) -> dict[Route, int]:
+    """Return each route to a better node that FailbackDelaySec= applies to, with that delay."""
+    found, placer = dict[Route, int](), None
+    for unit in state.edges.failing_back:
+        for home, group in candidates(state, state.rows[unit]):
+            if delay := delay_usec(row.spec for row in group):
+                placer = placer or Placer(state, dict(placed))
+                better = (node for node, gain in gains(placer, group, home).items() if gain > 0)
+                free = (node for node in better if not any(refusals(state, placer, group, node)))
+                found |= {Route(unit, home, node): delay for node in free}
+    return found
 
 
 def movable_group(state: ClusterState, row: Row, home: NodeName) -> list[Row]:

@@ -108,9 +108,20 @@ def refusal(state: ClusterState, units: Iterable[UnitName], name: NodeName) -> s
     return ""
 
 
-def score(specs: Iterable[UnitSpec], node: NodeRow) -> int:
+def influential(specs: Collection[UnitSpec]) -> list[UnitSpec]:
+    """List the units of a group without its followers that have Influence=no."""
+    units = {spec.unit for spec in specs}
+    return [spec for spec in specs if spec.has_influence or units.isdisjoint(spec.colocate_with)]
+
+
+def score(specs: Collection[UnitSpec], node: NodeRow) -> int:
     """Return a node's score for a group: the sum of Prefer=."""
-    return sum(preference_score(spec, node) for spec in specs)
+    return sum(preference_score(spec, node) for spec in influential(specs))
+
+
+def staying_score(specs: Collection[UnitSpec]) -> int:
+    """Return the further points of the node that runs a group: the sum of Stickiness=."""
+    return sum(spec.staying_score for spec in influential(specs))
 
 
 def tie_break(units: Iterable[UnitName], node: NodeName) -> bytes:

@@ -3,7 +3,8 @@
 
 A running unit stays on its node, even if another node has a better score. The planner revokes a grant only:
 
-- for a move, or for a drain unless a role waits for its standby (see roles.py);
+- for a move, or for a drain unless a role waits for its standby (see roles.py) or the only other node for
+  the first result of a check;
 - because a ticket that the unit needs was revoked;
 - because a check of its node rules it out (model/node_checks.py);
 - to make room for a unit that has no other node;
@@ -11,7 +12,8 @@ A running unit stays on its node, even if another node has a better score. The p
   named unit moves if it would keep a follower on a node where it may not run or has failed too often, or
   apart from another unit that the follower names (see groups.py);
 - with Failback=yes, to a node where its group scores higher, once after a node has returned or a check has
-  changed, unless a unit would stay down as a result (see move_check.py).
+  changed, unless a unit would stay down as a result (see move_check.py). The caller measures
+  FailbackDelaySec=, and passes the routes for which it is over as ``ripe``.
 
 With Manage=no, only a move revokes a grant, be it of the unit or of a unit that it follows. The same holds
 for a unit that is frozen for lack of a ticket. With MoveMode=start-first, a drain, a move or a failback
@@ -28,15 +30,15 @@ request is applied to exactly the state for which they were planned. Otherwise t
 other entry.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count, filterfalse, islice
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.commands import Desired, NewGrant, Plan, Revocation, SetDesired
-from synod.model.node_checks import failed_check
-from synod.model.rows import Grant, Row
+from synod.model.node_checks import awaited_result, failed_check
+from synod.model.rows import Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
@@ -105,9 +107,14 @@ def granted_nodes(row: Row) -> tuple[NodeName, ...]:
     return tuple(grant.node for grant in row.grants.values())
 
 
-def plan(state: ClusterState, units: Iterable[UnitName], placed: ReadPlaced | None = None) -> Plan | None:
+def plan(
+    state: ClusterState,
+    units: Iterable[UnitName],
+    placed: ReadPlaced | None = None,
+    ripe: Container[failback.Route] = (),
+) -> Plan | None:
     """Return the plan for these units, or None if nothing has to change."""
-    return as_command(state, decide(state, units, placed=placed))
+    return as_command(state, decide(state, units, placed=placed, ripe=ripe))
 
 
 def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | None:
@@ -166,12 +173,13 @@ def decide(
     *,
     in_words: bool = False,
     placed: ReadPlaced | None = None,
+    ripe: Container[failback.Route] = (),
 ) -> list[Decision]:
     """Return the decisions behind a plan, in the order in which they were made.
 
     With ``in_words`` each placement includes the scores and reasons of all nodes, which takes longer.
     """
-    draft = _Draft(state, placed, in_words=in_words)
+    draft = _Draft(state, placed, ripe, in_words=in_words)
     rows = [state.rows[unit] for unit in units if unit in state.rows]
     for row in in_turn(rows):
         draft.consider(row.unit)
@@ -193,7 +201,15 @@ def _is_started_by_hand(row: Row) -> bool:
 class _Draft:
     """A plan in progress: the decisions so far, and the placement that results from them."""
 
-    def __init__(self, state: ClusterState, placed: ReadPlaced | None, *, in_words: bool) -> None:
+    def __init__(
+        self,
+        state: ClusterState,
+        placed: ReadPlaced | None,
+        ripe: Container[failback.Route],
+        *,
+        in_words: bool,
+    ) -> None:
+        self._ripe = ripe
         self._read_placed = placed or (
             lambda: {row.unit: granted_nodes(row) for row in state.rows.values() if row.grants}
         )
@@ -278,24 +294,31 @@ class _Draft:
         node = self._state.nodes.get(grant.node)
         if any(row.lacks.values()):
             return f"it needs {lack(row, self._state.tickets)}"
-        if node is not None and node.is_drained and awaited_standby(self._state, row, node) is None:
+        if node is not None and node.is_drained and not self._awaits_successor(row, node):
             return "the node is drained"
         if row.spec and node and (text := failed_check(row.spec, node, self._state.edges.checked_by)):
             return text
         return f"moved to {row.pin}" if row.is_due and row.pin not in (None, grant.node) else ""
 
+    def _awaits_successor(self, row: Row, node: NodeRow) -> bool:
+        """Whether a unit stays on a drained node, because another node is about to become eligible."""
+        state = self._state
+        if awaited_standby(state, row, node) is not None:
+            return True
+        return awaited_result(state.rows, state.edges, state.nodes.values(), row) is not None
+
     def _fail_back(self, row: Row, spec: UnitSpec) -> None:
-        """Move an instance and its group to a node where their score is higher."""
-        if not row.may_fail_back or not row.is_due or len(row.grants) != (spec.instances or 0):
-            return  # several instances fail back one at a time
-        for grant in row.grants.values():
-            group = failback.movable_group(self._state, row, grant.node)
-            node = self._better_node(group, spec, grant.node) if group else None
+        """Move an instance and its group to a node where their score is higher; one instance at a time."""
+        for home, group in failback.candidates(self._state, row):
+            node = self._better_node(group, spec, home)
             if node is None:
+                continue
+            is_delayed = failback.delay_usec(one.spec for one in group) > 0
+            if is_delayed and failback.Route(row.unit, home, node) not in self._ripe:
                 continue
             reason = f"Failback=yes, and the score is higher on {node}"
             for head in failback.heads(group):
-                if (held := head.grant_on(grant.node)) is not None:
+                if (held := head.grant_on(home)) is not None:
                     self._send_away(head, held, reason, node if len(head.grants) == 1 else None)
             return
 

@@ -12,7 +12,8 @@ from synod.model.commands import Command, Desired, NodeState, Observation, Obser
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import Change, ClusterState
 from synod.model.unit_state import UP_STATES
-from synod.planner.units.plan import Decision, as_command, concerned, decide
+from synod.planner.units.failback import delayed_routes
+from synod.planner.units.plan import Decision, as_command, concerned, decide, granted_nodes
 
 ROUNDS_MAX: Final = 100
 """The number of plans after which a dry run is considered not to converge. Few need more than three."""
@@ -48,7 +49,8 @@ def settle(state: ClusterState, taken: list[Decision] | None = None) -> bool:
     """
     units, state.applications.inhibitors.delays = list(state.rows), ()
     for _ in range(ROUNDS_MAX):
-        decisions = decide(state, units)
+        placed = {unit: granted_nodes(row) for unit, row in state.rows.items() if row.grants}
+        decisions = decide(state, units, ripe=delayed_routes(state, placed))
         if taken is not None:
             taken += decisions
         order = as_command(state, decisions)

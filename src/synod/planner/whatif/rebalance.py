@@ -115,7 +115,7 @@ def _floating_moves(state: ClusterState) -> list[Move]:
         if len(homes) != 1 or floating.pin(state, units) is not None:
             continue
         specs, home = [row.spec for row in rows if row.spec is not None], homes.pop()
-        stay = floating.score(specs, state.nodes[home]) + sum(spec.staying_score for spec in specs)
+        stay = floating.score(specs, state.nodes[home]) + floating.staying_score(specs)
         free = (name for name in sorted(state.nodes) if not floating.refusal(state, units, name))
         scores = {name: floating.score(specs, state.nodes[name]) - stay for name in free}
         if max(scores.values(), default=0) > 0:
