@@ -103,6 +103,8 @@ class Machine:
         """What synod-disks.service sees. A mount that is not listed has no block device."""
         self.failing_checks: dict[UnitName, None] = {}
         """The units with NodeCheck= whose command fails on this machine."""
+        self.counts_checks = True
+        """Whether HealthCheckRise= and HealthCheckThreshold= apply. Otherwise each run gives a result."""
         self._checking: dict[UnitName, object] = {}
         """For each such unit that is active, what identifies its present run."""
         self.enabled: list[UnitName] = []
@@ -448,7 +450,7 @@ class Machine:
         streak = min(streak, 0) - 1 if unit in self.failing_checks else max(streak, 0) + 1
         if self.agent is None:
             streak = 0
-        elif streak >= spec.health_rise or -streak >= spec.health_threshold:
+        elif streak >= spec.health_rise or -streak >= spec.health_threshold or not self.counts_checks:
             self.agent.ask(NodeChecked(unit=unit, has_passed=streak > 0), lambda _, __: None)
         if spec.has_checks_on:
             self.clock.after(spec.health_interval_usec, partial(self._check, unit, run, streak))

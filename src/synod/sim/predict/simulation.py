@@ -41,7 +41,7 @@ QUIET_USEC: Final = 1 * USEC_PER_SEC
 """The time without a change after which a cluster has settled: several reports, plans and commits."""
 POLL_USEC: Final = 250 * USEC_PER_MSEC
 JOB_WAIT_USEC_MAX: Final = 600 * USEC_PER_SEC
-"""DependencyTimeoutSec= may be a week, which would take hours to simulate."""
+"""DependencyTimeoutSec= and FailbackDelaySec= may be a week, which would take hours to simulate."""
 LIMIT_USEC: Final = Usec(3600 * USEC_PER_SEC)
 """The longest simulated time for settling. It takes minutes to compute."""
 _SNAPSHOT_TERM: Final = Term(1)
@@ -149,6 +149,7 @@ class Simulation:
         machine.fence_delays, machine.fence_timeout_usec = dict(node.fence_delays), node.fence_timeout_usec
         machine.has_power = lambda target: self.world[target].is_on
         machine.switch_off = lambda target, _: self.world[target].power_cut()
+        machine.counts_checks = False  # a result never changes here, and the counts may take hours
         specs = model.state.specs
         machine.files.load({row.unit: specs.get(row.reports[name]) for row in rows if name in row.reports})
         machine.files.errors = {row.unit: row.errors[name] for row in rows if name in row.errors}
@@ -216,8 +217,13 @@ class Simulation:
             leader = self.leader
             progress = self.recorder.count, leader.state.applied if leader is not None else 0
             is_delayed = leader is not None and bool(leader.state.applications.inhibitors.delays)
+            is_delayed = is_delayed or (clock.now < begun + JOB_WAIT_USEC_MAX and self._awaits_failback())
             if progress != last or self.recorder.in_progress or is_delayed:
                 last, changed_at = progress, clock.now
+
+    def _awaits_failback(self) -> bool:
+        agents = (machine.agent for machine in self.world.machines.values())
+        return any(agent is not None and agent.node.is_failback_delayed for agent in agents)
 
     def _job_timeout_usec(self) -> int:
         """Return for how long a job may wait for a provider. With Wants=, its unit then still starts."""

@@ -63,6 +63,19 @@ def test_single_points_of_failure(synodctl: Synodctl, tmp_path: Path) -> None:
     assert "\nb is a single point of failure for the quorum, tape.service.\n" in out
 
 
+@pytest.mark.parametrize("kind", ["", "AllowOverlap=yes"])
+def test_the_delays_of_a_check_and_of_a_failback_pass(synodctl: Synodctl, tmp_path: Path, kind: str) -> None:
+    keys = "Wants=fit.target\nWhere=fit=1\nPrefer=node2:20 node3:10\nFailback=yes\nFailbackDelaySec=15"
+    files = {
+        "fit.target": "[X-Synod]\nInstances=all\nNodeCheck=fit\nHealthCheck=true\nHealthCheckRise=100\n",
+        "db.service": f"[X-Synod]\n{keys}\n{kind}\n",
+    }
+    report = simulate(synodctl, f"--kill node2 {write(tmp_path, files)}")
+    assert report["inactive"] == {}
+    (db,) = (one for one in report["failures"][0]["units"] if one["unit"] == "db.service")
+    assert (db["before"], db["after"]) == (["node2"], ["node3"])
+
+
 def test_a_pair_with_fence_devices(synodctl: Synodctl, tmp_path: Path) -> None:
     write(tmp_path, {"pdu.fence": "[Device]\nAgent=fence_apc\nNodes=a b\n"})
     report = simulate(synodctl, f"--each-failure --nodes a,b {tmp_path}")

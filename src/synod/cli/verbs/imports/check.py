@@ -31,8 +31,8 @@ _UNITS: Final = "etc/systemd/system/"
 _EACH_NODE: Final = "$(hostname -s)"
 _SETTINGS: Final = f"[Cluster]\nLeaseSec={LEASE_USEC // USEC_PER_SEC}s\n"
 """The lease changes no placement, and every heartbeat until its expiry has to be simulated."""
-_DELAYS: Final = re.compile(r"^(FailbackDelaySec|HealthCheckRise)=.*$", re.MULTILINE)
-"""These keys only postpone a placement, and the cluster would seem to have settled in the meantime."""
+_DELAYS: Final = re.compile(r"^FailbackDelaySec=.*$", re.MULTILINE)
+"""This key only postpones a placement, and every heartbeat until then would have to be simulated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
