@@ -33,6 +33,11 @@ def refuses_every_node(patch: Patch) -> None:
     patch.setattr("synod.planner.units.constraints._unfit", lambda node: "the node is refused")
 
 
+@breaks("stop")
+def stays_on_a_node_that_fails_its_check(patch: Patch) -> None:
+    patch.setattr("synod.planner.units.plan.failed_check", lambda spec, node, checked: "")
+
+
 @breaks("start")
 def starts_nothing(patch: Patch) -> None:
     patch.setattr(ExclusiveController, "_start", lambda self, unit, grant, run: None)

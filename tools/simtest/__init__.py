@@ -11,6 +11,7 @@
 - outages: faults that hit the node of a running unit, and outlast its lease.
 - maintenance: orderly departures, and faults of the network under a pause, which must cause no outage.
 - partitions: floating units, and the splits of the cluster that they must outlast.
+- placement: the checks of nodes for exclusive units, and ``synodctl rebalance``.
 - instances: a template instance, and the reports that let the cluster forget it.
 - core/: schedules of faults and their shrinking, histories and their linearizability, the command line.
 - log/: fuzz runs of the log alone.

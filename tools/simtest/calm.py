@@ -22,6 +22,7 @@ from simtest.fuzz import (
     with_other_orders,
 )
 from simtest.obstacles import with_local_dependency
+from simtest.placement import with_node_check, with_rebalance
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
@@ -183,6 +184,7 @@ def make_calm_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
                 )
             )
     faults += _draw_change_of_providers(rng.fork("providers"), world, faults[0])
+    faults = with_rebalance(rng.fork("rebalance"), with_node_check(rng.fork("node check"), world, faults))
     if world[workers[0]].devices:
         faults[:0] = _draw_killed_agents(rng.fork("agents"), workers, faults[0])
     if world[workers[0]].devices and rng.fork("proof").chance(0.5):

@@ -240,6 +240,8 @@ def divergence(world: CheckedWorld) -> list[str]:
             return [f"the agent or PID 1 of {machine.name} stands still"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
+        if machine.agent.node.is_failback_delayed:
+            return [f"{machine.name} is about to move a unit back"]
         if machine.locks.open or node.state.applications.locks.claims_of(machine.name):
             return [f"{machine.name} holds a lock or waits for one"]
         if machine.watchdog.is_armed and not _needs_watchdog(machine.agent.node):

@@ -8,7 +8,7 @@ from typing import Final
 from simtest import obstacles
 from simtest.checks.base import is_active
 from simtest.history import value_of
-from simtest.world import CheckedWorld
+from simtest.world import Call, CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.protocol.events import DevicesLoaded
@@ -32,13 +32,18 @@ from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import FENCE_LOST, FENCE_PROOF, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
 from synod.model.commands import ReportUnnamed, RequestedRole, TicketVerb
 from synod.model.locks import LockRequest
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.unit_state import AUTO_RESTART
+from synod.planner.whatif.rebalance import rebalance
 from synod.sim.clock import Rng
 from synod.sim.machine.bus import BusError
 from synod.sim.machine.machine import Machine
 
 TICKET: Final = "north"
 """The ticket that some generated units need."""
+UPLINK: Final = UnitName("uplink.service")
+"""The NodeCheck= that some generated units test."""
+_POLL_USEC: Final = 100 * USEC_PER_MSEC
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,6 +251,33 @@ def _undrain(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
 
 def _move(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     world.synodctl(machine.name, MoveTo(unit=fault.unit, node=fault.other))
+
+
+def _rebalance(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Act as ``synodctl rebalance --yes`` does: plan on one node's state, and request the moves in turn."""
+    if machine.agent is None or machine.agent.node.state.is_paused:
+        return
+    moves = rebalance(decode_state(encode_state(machine.agent.node.state)))
+
+    def follow(last: Call | None) -> None:
+        if last is not None and last.status is None:
+            world.clock.after(_POLL_USEC, lambda: follow(last))
+        elif moves and (last is None or last.status == 0):
+            move = moves.pop(0)
+            follow(
+                world.synodctl(machine.name, MoveTo(unit=move.units[0], node=move.target, is_waiting=True))
+            )
+
+    follow(None)
+
+
+def _change_checks(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Let UPLINK fail on the nodes of a unit, on all nodes but one, or on some nodes."""
+    for place, other in enumerate(world.machines.values()):
+        is_drawn = bool(fault.amount >> place & 1)
+        other.failing_checks.pop(UPLINK, None)
+        if (is_active(other, fault.unit), other is not machine, is_drawn)[fault.amount % 3]:
+            other.failing_checks[UPLINK] = None
 
 
 def _start_everywhere(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
@@ -480,6 +512,8 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "drain": _drain,
     "undrain": _undrain,
     "move": _move,
+    "rebalance": _rebalance,
+    "node check": _change_checks,
     "startd": _start_everywhere,
     "stopd": _stop_everywhere,
     "restartd": _restart_everywhere,

@@ -22,6 +22,7 @@ from simtest.instances import with_instance
 from simtest.maintenance import depart_in_turn, draw_departures, maintain_network
 from simtest.outages import with_outages
 from simtest.partitions import split, with_floating_group
+from simtest.placement import with_node_check, with_rebalance
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
@@ -610,6 +611,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     faults = with_outages(rng.fork("outages"), world, faults)
     faults = with_floating_group(rng.fork("floating"), world, faults)
     faults = with_instance(rng.fork("instance"), world, faults)
+    faults = with_rebalance(rng.fork("rebalance"), with_node_check(rng.fork("node check"), world, faults))
     return FuzzRun(world, faults, rest_usec, kept, memory, maintenance, departures)
 
 

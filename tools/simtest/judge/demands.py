@@ -81,6 +81,8 @@ def _of_units(scene: Scene) -> Iterator[str]:
         for name in running if scene.is_movable(unit) else ():
             if scene.is_wanted(unit, None if spec.is_exclusive else name) is False:
                 yield f"L2 stopped: {unit} runs on {name}, although it is not wanted"
+            if scene.must_leave(unit, name):
+                yield f"L2 stopped: {unit} runs on {name}, although that node fails its check"
         if not scene.is_wanted(unit) or scene.verdict(unit) is not Verdict.FREE:
             continue
         idle = [name for name in scene.places(unit) if name not in running]

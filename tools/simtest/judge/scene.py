@@ -15,6 +15,7 @@ from simtest.history import Write, conflicts, pulled_in, reach, stops_with, valu
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.log.protocol.two_node import PAIR
+from synod.model.attributes import FAILED, PASSED
 from synod.model.commands import RequestedRole
 from synod.model.placement import Share
 from synod.model.spec import Reaction, UnitSpec
@@ -354,8 +355,27 @@ class Scene:
         return self._allows(spec, name) and (starts or name in self.running[spec.unit])
 
     def _is_open(self, spec: UnitSpec, name: NodeName) -> bool:
-        is_plain = not (spec.where or spec.spread) and self._machines[name].specs.get(spec.unit) == spec
-        return is_plain and self._is_fit(spec, name) and self._drained[name] is False
+        is_plain = not spec.spread and self._machines[name].specs.get(spec.unit) == spec
+        is_met = not spec.where or self._passes_checks(spec, name) is True
+        return is_plain and is_met and self._is_fit(spec, name) and self._drained[name] is False
+
+    def _passes_checks(self, spec: UnitSpec, name: NodeName) -> bool | None:
+        """Whether the checks of a node meet Where=; None unless it only tests checks that run there."""
+        machine = self._machines[name]
+        results = {
+            one.node_check: FAILED if one.unit in machine.failing_checks else PASSED
+            for one in self.specs.values()
+            if one.node_check and name in self.running[one.unit]
+        }
+        if any(one.attribute not in results for one in spec.where):
+            return None
+        return all(one.holds(results[one.attribute]) for one in spec.where)
+
+    def must_leave(self, unit: UnitName, name: NodeName) -> bool:
+        """Whether a check rules out the node of an instance that the cluster may stop."""
+        spec = self.specs[unit]
+        is_movable = spec.is_managed and self._ticket_obstacle(spec) is Verdict.FREE
+        return is_movable and self._passes_checks(spec, name) is False
 
     def places(self, unit: UnitName) -> list[NodeName]:
         """List the nodes that could certainly run a unit whose providers are up."""
