@@ -104,4 +104,13 @@ REDIS: Final = Pair(
     ("master-redis", r"\d+"),
     is_postgresql=False,
 )
+PATRONI: Final = Pair(
+    "patroni",
+    "patroni.service",
+    "synod-address@10.77.0.106-24.service",
+    "10.77.0.106",
+    5433,
+    ("patroni-primary", "0"),
+)
+"""Patroni chooses the primary, so the role is only the address. It is not one of ``PAIRS``."""
 PAIRS: Final = {pair.name: pair for pair in (PLAIN, PGSQL, REDIS)}

@@ -1,0 +1,100 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The address of examples/patroni follows the primary that Debian's Patroni chooses.
+
+One client writes to the address, and one to each server. The kernels report when they have the address.
+"""
+
+import contextlib
+import re
+from datetime import UTC, datetime
+from itertools import pairwise
+from typing import NamedTuple
+
+import pytest
+
+from harness.cluster import NODES, Cluster, clock
+from harness.examples.document import copy_examples, following, read_blocks
+from harness.examples.pairs import EXAMPLES, PATRONI, PEER
+from harness.examples.writer import writing
+from tests.nodes.labs import needs
+
+pytestmark = [
+    pytest.mark.system,
+    needs(image="services", daemons=("etcd", "patroni"), in_order=True),
+]
+
+CHECK_USEC = 2 * (1 + 2) * 1_000_000
+"""The longest time that the example's two failed checks take, each with its interval and its timeout."""
+
+
+class Stay(NamedTuple):
+    """A time for which a node had the address, in microseconds of CLOCK_REALTIME."""
+
+    begin: int
+    end: int
+    node: str
+
+
+def stays(node: str, output: str, until: int) -> list[Stay]:
+    """Read the output of ip-monitor(8), which was ended at ``until``."""
+    found: list[Stay] = []
+    for text, deleted in re.findall(rf"^\[(\S+)\] (Deleted )?.* inet {PATRONI.address}/", output, re.M):
+        usec = int(datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp() * 1e6)
+        if deleted:
+            found[-1] = found[-1]._replace(end=usec)
+        elif not found or found[-1].end != until:
+            found.append(Stay(usec, until, node))
+    return found
+
+
+def synchronous_replica(shop: Cluster) -> str:
+    def ask() -> list[str]:
+        curl = ("curl", "--fail", "--silent", "http://127.0.0.1:8008/synchronous")
+        return [node for node in PEER if shop.run(node, *curl).returncode == 0]
+
+    shop.wait(ask, "Patroni has a synchronous replica", poll=1)
+    return ask()[0]
+
+
+@pytest.fixture(scope="module")
+def shop(module_lab: Cluster) -> Cluster:
+    cluster = module_lab
+    cluster.wait_sec = 90
+    with following(cluster, read_blocks(EXAMPLES / "README.md")["The cluster"]) as run_next:
+        run_next()
+    for node in NODES:
+        copy_examples(cluster, node, EXAMPLES)
+    return cluster
+
+
+def test_the_address_follows_a_switchover_and_a_power_loss(shop: Cluster) -> None:
+    monitors = {node: shop.begin(node, "env", "TZ=UTC", "ip", "-ts", "monitor", "address") for node in PEER}
+    PATRONI.follow(shop, "Prepare Patroni")
+    PATRONI.follow(shop, "Start")
+    second = synchronous_replica(shop)
+    first = PEER[second]
+    PATRONI.create_table(shop, first)
+
+    with contextlib.ExitStack() as stack:
+        client = stack.enter_context(writing(shop, PATRONI.url()))
+        probe = stack.enter_context(writing(shop, PATRONI.url(shop.lab.state.address(first))))
+        client.next_write()
+        probe.next_write()
+        PATRONI.follow(shop, "Switch over")
+        client.next_write()
+        assert synchronous_replica(shop) == first
+        demoted_at = probe.writes()[-1].end
+        health = shop.run("node3", "synodctl", "is-healthy")
+        assert health.returncode == 0, health.stdout
+
+        shop.cut_power(second)
+        lost_at = clock()
+        client.next_write()
+        assert client.lost() == []
+
+    shop.ok(first, "pkill", "-x", "ip")
+    ends = {first: clock(), second: lost_at}
+    found = sorted(one for node in PEER for one in stays(node, shop.finish(monitors[node])[1], ends[node]))
+    assert [one.node for one in found] == [first, second, first]
+    assert all(earlier.end < later.begin for earlier, later in pairwise(found))
+    assert found[0].end - demoted_at < CHECK_USEC
