@@ -168,10 +168,10 @@ CIBS := ../shared/peers/pacemaker-scheduler/xml
 bench-import: host ## count what import cib translates of CIBS=, and compare the simulated units with crm_simulate (5 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --release $(RELEASE) --output $(BUILD)/bench $(CIBS)
 
-# make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash, fenced, promotion and pair.
+# make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash, fenced, promotion, pair and primary.
 # With CIBS=DIR it also reports the percentage of bench-import.
 KEYS :=
-bench-failover: charts deb ## measure failovers, promotions and planned moves, compared with Pacemaker and keepalived (19 minutes)
+bench-failover: charts deb ## measure failovers, promotions and planned moves, compared with Pacemaker and keepalived (21 minutes)
 	@tools/host-setup python3-psycopg2
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(filter command,$(origin CIBS)),--cibs $(CIBS)) \

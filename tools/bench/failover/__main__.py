@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from bench import cib_import
-from bench.failover import move, pair, trial
+from bench.failover import move, pair, primary, trial
 from bench.failover.figures import (
     ADDRESS_START,
     CRASH,
@@ -31,6 +31,8 @@ from bench.failover.figures import (
     MOVE_OVERHEAD,
     PAIR,
     PLAIN,
+    PRIMARY,
+    PRIMARY_LEFT,
     PROMOTION,
     UNFENCED,
     UNFENCED_ADDRESS,
@@ -50,9 +52,9 @@ from harness.witness.copies import Overlap, overlaps
 from synod.base.errors import SynodError
 from synod.lab import rootfs
 
-_KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED, PROMOTION, PAIR)
+_KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED, PROMOTION, PAIR, PRIMARY)
 _REASON_CHARACTERS_MAX: Final = 160
-_NOTES: Final = """\
+_NOTES: Final = f"""\
 Runs alternate on one machine. The clock starts when the node's link goes down or the process is killed; a
 unit is active when PID 1 of its node says so. The client asks for the address every 10 ms.
 synod has its default settings, and synod_fast has LeaseSec=5s. The killed service has a dependent, also
@@ -60,7 +62,9 @@ under plain systemd, and both are killed at the same phases of systemd's timers.
 The clock of a move starts before the administrator's command is executed.
 A promotion uses pgsqlms and the fence device, on Debian 13. Its client tries the address every 20 ms.
 A pair has two machines and one address, with AllowOverlap=yes or under keepalived. The power losses are
-spread over the second between two of keepalived's advertisements."""
+spread over the second between two of keepalived's advertisements.
+A primary is the one of three nodes that has a file. The promotions are spread over the interval of the check
+for it, which both systems run every {primary.INTERVAL_SEC} s, with rise and fall {primary.COUNT}."""
 _NOTES_OF_PACEMAKER: Final = f"""\
 Without a fence device Pacemaker runs with stonith-enabled=false: it has no proof that a silent node is dead,
 and one that is only cut off keeps its copy. Synod waits until the node's watchdog must have ended the copy.
@@ -192,7 +196,7 @@ def _measure(options: argparse.Namespace) -> int:
     begin, keys = time.monotonic(), command.select(_KEYS, options.keys, "key")
     bench = Bench(rounds=options.rounds, imported=cib_import.count(options.cibs) if options.cibs else {})
     absence, doubles = "", {}
-    if any(key not in (PROMOTION, PAIR) for key in keys):
+    if any(key not in (PROMOTION, PAIR, PRIMARY) for key in keys):
         if absence := _absence_of_pacemaker(options.release):
             print(f"Pacemaker is not measured: {absence}", flush=True)
         doubles = _measure_units(bench, keys, options, has_pacemaker=not absence)
@@ -200,6 +204,8 @@ def _measure(options: argparse.Namespace) -> int:
         _measure_promotions(bench, options)
     if PAIR in keys:
         _measure_pairs(bench, options)
+    if PRIMARY in keys:
+        _measure_primaries(bench, options)
     return _report(bench, doubles, absence, options.output, time.monotonic() - begin)
 
 
@@ -270,6 +276,28 @@ def _measure_pairs(bench: Bench, options: argparse.Namespace) -> None:
                 seconds = one.lose_power((number + 0.5) / bench.rounds)
                 bench.figures.add(PAIR, one.name, seconds)
                 bench.print_progress(number, PAIR, one.name, seconds)
+
+
+def _measure_primaries(bench: Bench, options: argparse.Namespace) -> None:
+    """Boot three machines for Synod and three for keepalived, and change the primary of each, in turn."""
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
+        ours = boot(primary.OurFollower.lab_name, release=options.release, deb=options.deb)
+        theirs = boot(
+            primary.KeepalivedFollower.lab_name, release=options.release, packages=keepalived.PACKAGES
+        )
+        followers = [
+            kind(stack.enter_context(lab), scratch / kind.name)
+            for kind, lab in ((primary.OurFollower, ours), (primary.KeepalivedFollower, theirs))
+        ]
+        for one in followers:
+            stack.enter_context(one.set_up())
+        for number in range(bench.rounds):
+            for one in followers:
+                left, served = one.switch_over((number + 0.5) / bench.rounds)
+                bench.figures.add(PRIMARY, one.name, served)
+                bench.figures.add(PRIMARY_LEFT, one.name, left)
+                bench.print_progress(number, PRIMARY, one.name, served)
 
 
 def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, output: Path, took: float) -> int:

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The measures of bench-failover. A ratio is Pacemaker's median divided by Synod's: above 1, Synod wins.
 
-``pair_vs_keepalived`` has keepalived's median instead. Only ``crash_vs_systemd`` is the other way round:
-Synod's median divided by that of plain systemd.
+Those named ``_vs_keepalived`` have keepalived's median instead. Only ``crash_vs_systemd`` is the other way
+round: Synod's median divided by that of plain systemd.
 """
 
 import statistics
@@ -46,6 +46,10 @@ PROMOTION: Final = Measure(
 PAIR: Final = Measure(
     name="pair", text="power loss in a pair -> client served", unit="s", goal="ratio of 1 or more"
 )
+PRIMARY: Final = Measure(
+    name="primary", text="new primary, by a check -> client served", unit="s", goal="ratio of 1 or more"
+)
+PRIMARY_LEFT: Final = Measure(name="primary_left", text="... demotion -> the address is gone", unit="s")
 
 
 class Figures(Comparison):
@@ -64,6 +68,8 @@ class Figures(Comparison):
         MOVE_OVERHEAD,
         PROMOTION,
         PAIR,
+        PRIMARY,
+        PRIMARY_LEFT,
     )
     systems = (OURS, FAST, PEER, KEEPALIVED, PLAIN)
     baseline, compared = OURS, (PEER, KEEPALIVED)
@@ -78,7 +84,9 @@ class Figures(Comparison):
         ratios = self.ratios((FENCED, UNFENCED, CRASH, MOVE, PROMOTION), 3)
         ratios |= {f"{one.name}_fast": self._quotient(one, PEER, FAST) for one in (FENCED, UNFENCED)}
         ratios["crash_vs_systemd"] = self._quotient(CRASH, OURS, PLAIN)
-        ratios["pair_vs_keepalived"] = self._quotient(PAIR, KEEPALIVED, OURS)
+        ratios |= {
+            f"{one.name}_vs_keepalived": self._quotient(one, KEEPALIVED, OURS) for one in (PAIR, PRIMARY)
+        }
         return last_line("failover", flat, ratios)
 
     def _quotient(self, measure: Measure, dividend: str, divisor: str) -> float | None:

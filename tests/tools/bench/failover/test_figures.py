@@ -54,6 +54,7 @@ def test_the_last_line_is_one_object_with_all_ratios(figures):
             "promotion": None,
             "crash_vs_systemd": 2.0,
             "pair_vs_keepalived": None,
+            "primary_vs_keepalived": None,
         },
         "figures": {
             "fenced_synod_median_s": 2.0,
