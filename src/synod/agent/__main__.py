@@ -10,7 +10,7 @@ from importlib import import_module
 from typing import Final
 
 from synod.early.standard_streams import ensure_standard_streams
-from synod.host.libraries import load_by_module
+from synod.host.libraries import load_by_module, stop_interning_paths
 from synod.host.priority import lock_memory, share_nice_value
 
 IMPORTS_NICE: Final = -8
@@ -35,6 +35,7 @@ def start() -> None:
     load_by_module()
     from synod.agent.main import main
 
+    stop_interning_paths()
     gc.freeze()
     gc.enable()
     share_nice_value()

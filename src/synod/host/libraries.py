@@ -17,3 +17,14 @@ def load_by_module() -> None:
     for name in LARGE:
         if name not in sys.modules and (spec := find_spec(name)) is not None:
             sys.modules[name] = module_from_spec(spec)
+
+
+def stop_interning_paths() -> None:
+    """Keep pathlib from interning each part of a path, as Python 3.14 does (CPython issue 119518).
+
+    A daemon builds paths from the names of ever new template instances. Python 3.12 never frees an interned
+    string. Other versions do, but rebuild their table of such strings, which costs the agent 3 MB. A module
+    that has imported ``intern`` by name before this call keeps the real function.
+    """
+    if sys.version_info < (3, 14):
+        sys.intern = str  # type: ignore[assignment]
