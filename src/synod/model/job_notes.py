@@ -29,6 +29,8 @@ class JobNote:
     """If an administrator's stop job keeps a per-node instance down: the unit's revision at that stop."""
     check_failure: str = ""
     """Why the check of the active unit fails, while the cluster must leave the unit as it is."""
+    is_frozen: bool = False
+    """Whether ``systemctl freeze`` has suspended the active unit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

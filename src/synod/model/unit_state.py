@@ -85,6 +85,8 @@ class LocalUnit:
     """For an address that is not down: whether the host can end its run without PID 1."""
     is_released: bool = False
     """For an address that is not down: whether its run has ended, and no interface has the address."""
+    is_frozen: bool = False
+    """Whether ``systemctl freeze`` has suspended the unit's processes. It stays active."""
 
     @property
     def is_unclear(self) -> bool:

@@ -58,3 +58,18 @@ def test_the_check_follows_each_run_of_its_unit(cluster: Cluster) -> None:
             assert cluster.active(UNIT) == cluster.active(CHECK) == ["node1"]
         cluster.ok("node1", "systemctl", "stop", UNIT)
         assert (cluster.active(CHECK), cluster.show(UNIT)["desired"]) == ([], "stopped")
+
+
+def test_a_frozen_unit_is_a_warning_and_can_be_moved(cluster: Cluster) -> None:
+    def health() -> str:
+        return cluster.run("node3", "synodctl", "is-healthy").stdout
+
+    with cluster.units({UNIT: PLAIN}):
+        cluster.ok("node3", "systemctl", "start", UNIT)
+        cluster.ok("node1", "systemctl", "freeze", UNIT)
+        cluster.wait(lambda: "frozen on node1" in health(), "a warning")
+        cluster.ok("node1", "systemctl", "thaw", UNIT)
+        cluster.wait(lambda: UNIT not in health(), "the warning has ended")
+        cluster.ok("node1", "systemctl", "freeze", UNIT)
+        cluster.ok("node3", "synodctl", "move", "--wait", UNIT, "node2")
+        assert (cluster.active(UNIT), cluster.on()) == (["node2"], list(cluster.members))

@@ -101,6 +101,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         is_failed_oneshot=state.last_run.is_batch and (state.active_state == "failed" or bool(remains)),
         restarts=state.restarts_seen,
         remains=remains,
+        is_frozen=state.is_frozen,
     )
 
 
@@ -238,6 +239,13 @@ class JobRunner:
 
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
+        if result == "frozen" and effect.verb in ("stop", "restart"):
+            with contextlib.suppress(SynodError):  # a unit in a frozen slice stays frozen
+                await self._manager.thaw_unit(effect.unit)
+                result, text = await self._outcome(effect)
+        is_refused = result == "error" or result in _REFUSALS
+        if effect.verb == "stop" and is_refused and (await self.read(effect.unit)).is_up:
+            await asyncio.sleep(RETRY_SEC)  # the engine repeats such a stop at once
         is_unread = result == "done" and effect.unit.startswith(_LEAVES_NOTHING)
         unit = LocalUnit(unit=effect.unit) if is_unread else await self.read(effect.unit)
         if effect.unit in self._prepared:  # only after the read, because dependents wait for its result

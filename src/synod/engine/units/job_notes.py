@@ -151,8 +151,15 @@ class JobNotes:
             check_error = self._check_errors.get(unit, logged.check_error)
         _, failure = self._check_failures.get(unit, (None, ""))
         revision = self._per_node.stopped_revision(unit)
-        if (note.check_error, note.check_failure, note.stopped_revision) != (check_error, failure, revision):
-            note = replace(note, check_error=check_error, check_failure=failure, stopped_revision=revision)
+        found = (check_error, failure, revision, seen.is_frozen)
+        if (note.check_error, note.check_failure, note.stopped_revision, note.is_frozen) != found:
+            note = replace(
+                note,
+                check_error=check_error,
+                check_failure=failure,
+                stopped_revision=revision,
+                is_frozen=seen.is_frozen,
+            )
         if note != logged and unit not in self._proposed and view.me in view.row(unit).reports:
             self._propose(NoteJobs(node=view.me, unit=unit, note=note))
 

@@ -41,6 +41,18 @@ def is_populated(control_group: str, root: Path = CGROUP_ROOT) -> bool:
     return any(holds_process(hierarchy.joinpath(*parts)) for hierarchy in found)
 
 
+def is_frozen(control_group: str, root: Path = CGROUP_ROOT) -> bool:
+    """Return whether a group is frozen, as by ``systemctl freeze`` of its unit or slice; False if unknown.
+
+    Unlike the property FreezerState, this costs PID 1 nothing. PID 1 freezes only in the unified hierarchy.
+    """
+    try:
+        events = _read(root / control_group.lstrip("/") / "cgroup.events")
+    except OSError:
+        return False
+    return "frozen 1" in (events or "").splitlines()
+
+
 def hierarchies(root: Path) -> tuple[Path, ...]:
     """Return the mount points of the hierarchies in which systemd tracks processes, version 2 first."""
     if (root / "cgroup.controllers").exists():

@@ -151,6 +151,10 @@ class Manager:
         """Reset a unit's failed state and its start rate counter."""
         await self._call("ResetFailedUnit", "s", unit)
 
+    async def thaw_unit(self, unit: UnitName) -> None:
+        """Undo ``systemctl freeze``. Raises CallError if the unit is frozen with its slice."""
+        await self._call("ThawUnit", "s", unit)
+
     async def ref_unit(self, unit: UnitName) -> None:
         """Load a unit, and keep it loaded until unref_unit() or the end of this connection."""
         if self._bus.peer is not None:

@@ -113,6 +113,8 @@ class UnitState:
     """Whether the unit failed when it last went down. Set only for a watched unit that is not inactive."""
     has_worked: bool = False
     """Whether the last start succeeded. Set only for a watched unit that is inactive; see watches.py."""
+    is_frozen: bool = False
+    """Whether the kernel has frozen the unit's control group. Set only for a watched unit that is active."""
     restarts_seen: int = 0
     """Its automatic restarts while it was watched. Unlike ``restarts``, a start does not reset this."""
 

@@ -18,6 +18,7 @@ from typing import Final
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.host.systemd.bus import NotConnectedError, proves_absence
+from synod.host.systemd.cgroup import is_frozen
 from synod.host.systemd.unitstate import ListedUnit, UnitState, unit_path
 from synod.model.unit_state import DOWN_STATES, Tally
 
@@ -27,6 +28,9 @@ START_SEC: Final = 0.1
 """How long the read of a starting unit is deferred. Most starts end sooner, and a read delays them."""
 RETRY_SEC: Final = 0.5
 """The pause after a failed read. A refusal comes at once, so the readers would otherwise spin."""
+FREEZER_SEC: Final = 5.0
+FREEZER_UNITS: Final = 100
+"""So many control groups are checked every FREEZER_SEC. systemd 252 sends no signal when it freezes one."""
 
 _logger = logging.getLogger(__name__)
 
@@ -182,6 +186,17 @@ class Watches:
         async with asyncio.TaskGroup() as tasks:
             for number in range(READERS):
                 tasks.create_task(self._reader(), name=f"unit-reader-{number}")
+            tasks.create_task(self._follow_freezer(), name="unit-freezer")
+
+    async def _follow_freezer(self) -> None:
+        unchecked: list[_Watch] = []
+        while True:
+            await asyncio.sleep(FREEZER_SEC)
+            unchecked = unchecked or [one for one in self._watches.values() if _may_freeze(one.last)]
+            for watch in unchecked[-FREEZER_UNITS:]:
+                if watch.last is not None and watch.last.is_frozen != _is_frozen(watch.last):
+                    self._enqueue(watch)
+            del unchecked[-FREEZER_UNITS:]
 
     async def _reader(self) -> None:
         while True:
@@ -231,6 +246,8 @@ class Watches:
             state = replace(state, jobs_done=done, was_unclean=tally.was_unclean)
         if tally.restarts:
             state = replace(state, restarts_seen=tally.restarts)
+        if _is_frozen(state):
+            state = replace(state, is_frozen=True)
         if state.unit and state.unit != watch.unit:
             self._follow(watch.unit, unit_path(state.unit))
         if state != watch.last or not watch.is_told:
@@ -241,6 +258,14 @@ class Watches:
         units = self._units_by_path.setdefault(path, [])
         if unit not in units:
             units.append(unit)
+
+
+def _may_freeze(state: UnitState | None) -> bool:
+    return state is not None and state.active_state == "active" and bool(state.control_group)
+
+
+def _is_frozen(state: UnitState) -> bool:
+    return _may_freeze(state) and is_frozen(state.control_group)
 
 
 def _confirms(row: ListedUnit | None, last: UnitState) -> bool:
