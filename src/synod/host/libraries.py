@@ -27,4 +27,4 @@ def stop_interning_paths() -> None:
     that has imported ``intern`` by name before this call keeps the real function.
     """
     if sys.version_info < (3, 14):
-        sys.intern = str  # type: ignore[assignment]
+        sys.intern = str
