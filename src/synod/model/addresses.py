@@ -77,9 +77,11 @@ class Addresses:
         return True
 
     def _stop(self, row: Row) -> None:
-        if row.desired is not Desired.STOPPED:
-            self.transaction.stop(row.unit)
-            row.may_be_pulled_in = True
+        self.transaction.stop(row.unit)
+        row.may_be_pulled_in = True
+        # A floating address becomes a pre-existing instance with the loss of its owner's AllowOverlap=. A
+        # stop applies only to instances that are older than itself.
+        row.found = {node: min(index, row.revision - 1) for node, index in row.found.items()}
 
     def _owner(self, row: Row) -> Row | None:
         users = self.edges.named_by.get(row.unit, ())

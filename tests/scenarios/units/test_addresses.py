@@ -228,7 +228,7 @@ def holder_becomes(world: CheckedWorld, nodes: str) -> None:
 
 
 @all_kinds
-@pytest.mark.parametrize("nodes", ["abc", "bca"])
+@pytest.mark.parametrize("nodes", ["abc", "bca", "acb"])
 def test_a_running_unit_gains_and_loses_an_address_without_a_restart(
     tmp_path: Path, keys: str, nodes: str
 ) -> None:
@@ -257,7 +257,9 @@ def test_a_service_that_runs_before_its_first_annotation_gets_its_address(tmp_pa
 @all_kinds
 def test_the_address_of_a_stopped_unit_stays_down(tmp_path: Path, keys: str) -> None:
     world = running(tmp_path, web=f"{keys}\n{LINE}")
+    behave(world, V4, stop_usec=2 * SEC)
     assert synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True)).status == 0
+    assert all(machine.services.show(u(V4)).is_down for machine in world.machines.values())
     holder_becomes(world, "")
     order = Order(world)
     for units in ({"web": ""}, {"web": f"{keys}\n{LINE}"}, {}):

@@ -66,6 +66,8 @@ class StopWait:
             self._waiters.show(command, f"{text}: {stops}" if stops else text)
         elif (dependent := self._running_dependent(command.unit)) is not None:
             self._waiters.show(command, f"{dependent}, which needs {command.unit}, has not stopped yet")
+        elif (address := self._running_address(row)) is not None:
+            self._waiters.show(command, f"{address}, the address of {command.unit}, has not stopped yet")
         elif self._readiness.is_up(command.unit) or self._view.now < command.grace_until:
             return
         elif lost:
@@ -94,6 +96,16 @@ class StopWait:
         stopped = (row for row in dependents if view.stopped_with(row.unit) == unit)
         running = (row.unit for row in stopped if row.is_seen_up or "deactivating" in row.observed.groups)
         return next(running, None)
+
+    def _running_address(self, row: Row) -> UnitName | None:
+        """Return an address that is being stopped with the unit, and that an online node still has."""
+        nodes = self._view.state.nodes
+        for one in map(self._view.row, row.spec.pulled_in if row.spec is not None else ()):
+            if one.owner == row.unit and one.desired is Desired.STOPPED:
+                holders = (*self._remaining_nodes(one), *(grant.node for grant in one.grants.values()))
+                if any(nodes[name].state is NodeState.ONLINE for name in holders):
+                    return one.unit
+        return None
 
     def _end_superseded(self, command: PendingCommand, row: Row) -> None:
         is_new = all(grant.epoch >= command.revision for grant in row.grants.values())
