@@ -97,26 +97,35 @@ def test_a_file_for_several_units_or_for_an_address_has_no_address(root: Path, n
     assert list(root.glob("run/systemd/generator/*77*")) == []
 
 
+NETWORKS = {"a": ["192.0.3.0/24", "2001:db8::/64"], "b": ["192.0.4.0/24"]}
+
+
 @pytest.mark.root
 @pytest.mark.parametrize(
-    ("lines", "is_refused"),
+    ("lines", "networks", "code"),
     [
-        (["Address=192.0.2.10/24"], False),
-        (["Address=192.0.3.10/24"], True),
-        (["Address=192.0.3.10/24@eth0"], False),
-        (["Address=192.0.3.10/24", "Nodes=elsewhere"], False),
+        (["Address=192.0.2.10/24"], NETWORKS, ""),
+        (["Address=192.0.9.10/24"], NETWORKS, "unknown-network"),
+        (["Address=192.0.9.10/24", "Where=rack=1"], NETWORKS, "unknown-network"),
+        (["Address=192.0.9.10/24@eth0"], NETWORKS, ""),
+        (["Address=192.0.9.10/24"], NETWORKS | {"c": None}, "no-network"),
+        (["Address=192.0.9.10/24"], {}, "no-network"),
+        (["Address=192.0.3.10/24"], NETWORKS, "no-network"),
+        (["Address=192.0.3.10/24 2001:db8::10/64", "Nodes=a"], NETWORKS, ""),
+        (["Address=192.0.3.10/24", "Nodes=b"], NETWORKS | {"c": None}, "unknown-network"),
+        (["Address=192.0.3.10/24", "AvoidNodes=a"], NETWORKS, "unknown-network"),
+        (["Address=192.0.2.10/24", "Nodes=a b"], NETWORKS, "unknown-network"),
     ],
 )
-def test_apply_refuses_an_address_in_no_network(root: Path, lines: list[str], is_refused: bool) -> None:
-    """The program runs in a network of its own, and sees the template where the package installs it."""
+def test_an_address_in_no_network(root: Path, lines: list[str], networks: object, code: str) -> None:
+    """The program runs in a network of its own. tests/nodes/address has the refusal by a real cluster."""
     file = write(root / "new/web.service", *lines)
-    code = "import sys, pathlib, synod.cli.verbs.files.checks as c; c.lint([pathlib.Path(sys.argv[1])])"
-    script = (
-        "ip link add eth0 type bridge; ip address add 192.0.2.1/24 dev eth0;"
-        f' mount --bind {root}/usr/lib/systemd/system /usr/lib/systemd/system; exec "$@"'
+    program = (
+        "from pathlib import Path; from synod.config.verify.linter import verify;"
+        f"found = verify(Path('{root}'), [Path('{file}')], programs=Path('/'), networks=lambda: {networks});"
+        "print(*(one.code for one in found if 'network' in one.code))"
     )
-    argv = ("unshare", "--net", "--mount", "sh", "-ec", script, "sh", sys.executable, "-Bc", code, file)
+    script = 'ip link add eth0 type bridge; ip address add 192.0.2.1/24 dev eth0; exec "$@"'
+    argv = ("unshare", "--net", "sh", "-ec", script, "sh", sys.executable, "-Bc", program)
     environment = {"PYTHONPATH": str(SRC), "PATH": "/usr/sbin:/usr/bin"}
-    done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=120, check=False)
-    assert bool(done.returncode) is is_refused, done.stderr
-    assert ("is in no network of this node; correct it, name its interface" in done.stderr) is is_refused
+    assert subprocess.check_output(argv, env=environment, text=True, timeout=120).strip() == code

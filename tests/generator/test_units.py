@@ -173,7 +173,7 @@ def test_the_agent_never_resets_the_node_and_is_always_up_again():
 
 def test_grants_survive_a_stop_of_the_agent():
     unit = load("synod.service")
-    assert unit.value("Service", "RuntimeDirectory") == "synod"
+    assert unit.value("Service", "RuntimeDirectory") == "synod synod-address"
     assert unit.is_true("Service", "RuntimeDirectoryPreserve")
 
 

@@ -13,6 +13,7 @@ import sys
 from dataclasses import replace
 from typing import Final, NoReturn
 
+from synod.agent.api import networks
 from synod.agent.api.dispatch import Dispatcher
 from synod.agent.api.event_service import EventService
 from synod.agent.api.locks import LockService
@@ -352,6 +353,7 @@ class Daemon:
             )
             undo.pop_all()
         self._events.attach(self.member)
+        networks.serve_peers(self.member.calls)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")

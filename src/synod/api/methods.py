@@ -120,6 +120,7 @@ MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None)
 # Nodes
 
 LIST_NODES: Final = Method("list-nodes", NoParams, list[replies.NodeInfo], Access.ANYONE)
+NETWORKS: Final = Method("networks", NoParams, dict[str, list[str] | None])
 DRAIN: Final = Method(
     "drain", parameters.DrainParams, None, Access.POLKIT, manage_nodes, record="drain {node}"
 )

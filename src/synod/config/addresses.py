@@ -5,23 +5,52 @@
 drop-in of an address may then be missing, or be left from an earlier owner.
 """
 
+import re
 from collections.abc import Iterable
+from contextlib import closing
 from dataclasses import replace
+from ipaddress import ip_network
 from pathlib import Path
+from socket import AF_INET, AF_INET6
+from typing import Final
 
 from synod.base.ids import UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host
+from synod.early.address.interfaces import own_addresses
+from synod.early.address.netlink import IFF_LOOPBACK, Kernel
 from synod.early.address.owner import KEY, Owner
 from synod.early.gating import annotation_line
 from synod.early.paths import DROPIN
 from synod.early.unit_syntax import parse
 
+_INTERFACE: Final = re.compile(r"""\bSYNOD_INTERFACE=["']?([^\s"']*)""")
+
 
 def addresses_of(unit: LoadedUnit) -> list[UnitName]:
     """List the units of a unit's Address=."""
     return [UnitName(one.value) for one in unit.annotation.of(KEY)] if unit.annotation else []
+
+
+def interface_of(address: LoadedUnit) -> str:
+    """Return the interface that Environment= names for the unit of an address, or an empty string."""
+    name = ""
+    for _, line in address.assignments("Service", "Environment"):
+        name = [name if line.value else "", *_INTERFACE.findall(line.value)][-1]
+    return name
+
+
+def own_networks() -> list[str]:
+    """List the networks, such as 192.0.2.0/24, in which a start here finds an interface. Raises OSError."""
+    kernel = Kernel()
+    with closing(kernel.socket):
+        indexes = {index for index, link in kernel.links().items() if not link.flags & IFF_LOOPBACK}
+        own = [
+            one for family in (AF_INET, AF_INET6) for one in own_addresses(family, kernel.holdings(family))
+        ]
+    found = (ip_network((one.packed, one.prefix), strict=False) for one in own if one.index in indexes)
+    return list(dict.fromkeys(map(str, found)))
 
 
 def owners_among(units: Iterable[LoadedUnit]) -> dict[UnitName, Owner]:

@@ -53,6 +53,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     "unknown-node": (Severity.WARNING, "A node name that belongs to no member of the cluster."),
     "missing-program": (Severity.WARNING, "The program of HealthCheck= cannot be executed on this node."),
     "no-network": (Severity.WARNING, "No interface of this node is in the network of an Address=."),
+    "unknown-network": (Severity.WARNING, "No node that may run a unit is in the network of its Address=."),
     "unsupported-key": (
         Severity.ERROR,
         "A dependency of systemd's [Unit] section that is not supported across nodes.",

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.usec import USEC_PER_SEC
-from synod.early.address.interfaces import own_addresses, remove
+from synod.early.address.interfaces import is_abandoned, is_source, own_addresses, remove
 from synod.early.address.neighbours import frames
 from synod.early.address.netlink import (
     IFF_LOWER_UP,
@@ -33,7 +33,7 @@ from synod.early.address.netlink import (
 )
 from synod.early.address.records import OWNED, REMOVED
 from synod.early.address.settings import Address, AddressError, parse_announce_interval, parse_instance
-from synod.early.address.watch import LATE_REPEAT_SEC, REPEAT_SEC, SETTLE_SEC, is_misplaced
+from synod.early.address.watch import LATE_REPEAT_SEC, REPEAT_SEC, SETTLE_SEC
 from synod.early.unit_names import split_name
 from synod.monitor.stub import GoneError, Stub, now
 
@@ -142,10 +142,13 @@ class Addresses:
         for family in {one.address.family for one in self._watched.values()}:
             holdings = self._kernel.holdings(family)
             own = own_addresses(family, holdings)
-            places = {one.packed: links.get(one.index) for one in holdings[::-1]}
+            places = {one.packed: one for one in holdings[::-1]}
             for stub, one in self._watched.items():
-                link = places.get(one.address.packed)
-                if link and one.is_usable_on(link) and not is_misplaced(one.address, link, holdings, own):
+                held = places.get(one.address.packed)
+                if held is None or is_source(one.address, held, holdings, own):
+                    continue
+                link = links.get(held.index)
+                if link and one.is_usable_on(link) and not is_abandoned(one.address, link, own):
                     found[stub] = link
         return found
 

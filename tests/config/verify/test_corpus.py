@@ -85,5 +85,8 @@ def test_every_code_is_in_the_corpus(tmp_path: Path) -> None:
     # Other tests have these: names and lists that are too long, a defect, a file in /run, and fence devices.
     devices = {code for code in CODES if code.endswith("-fence-device")}
     ocf = {code for code in CODES if "resource" in code or "drbd" in code}  # see the OCF tests
-    codes.add("no-network")  # it depends on the machine; see tests/config/test_addresses.py
+    codes |= {
+        "no-network",
+        "unknown-network",
+    }  # they depend on the machines; see tests/config/test_addresses.py
     assert codes == set(CODES) - {"name-too-long", "too-large", "internal", "not-gated", *devices, *ocf}

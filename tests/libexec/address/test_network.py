@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from synod.early.address.watch import CORRECTIONS_MAX
 from tests.monitor.processes import MonitorProcess, program_of, wait
 from tests.paths import SRC
 
@@ -518,6 +519,70 @@ def test_it_leaves_an_interface_that_has_lost_its_configuration(cable, tmp_path,
         cable.ip("left", "addr", "add", own, "dev", "eth0")
         says("is on eth0")
         assert shown in cable.ip("left", "addr")
+
+
+@pytest.mark.parametrize(
+    ("instance", "interface", "changes"),
+    [
+        pytest.param(V4, "", ["add 198.51.100.1/24", "del 192.0.2.1/24"], id="other IPv4 network"),
+        pytest.param(V6, "", ["add fd00::1/64 nodad", "del 2001:db8::1/64"], id="other IPv6 network"),
+        pytest.param(V4, "eth0", ["add 169.254.7.7/16", "del 192.0.2.1/24"], id="link-local"),
+        pytest.param(V6, "eth0", ["add 2001:db8::2/64", "del 2001:db8::1/64"], id="duplicate"),
+    ],
+)
+def test_it_leaves_an_interface_whose_new_address_is_of_no_use(
+    cable, tmp_path, instance, interface, changes
+):
+    cable.ok("left", "start", V4.replace("10-", "12-"))
+    cable.ok("left", "stop", V4.replace("10-", "12-"))  # this turns promote_secondaries on
+    with watching(cable, tmp_path, instance, SYNOD_INTERFACE=interface) as (process, says, _):
+        rests(process)
+        for change in changes:
+            cable.ip("left", "addr", *change.split(), "dev", "eth0")
+        says("eth0 no longer has an address")
+        assert instance.replace("-", "/") not in cable.ip("left", "addr")
+
+
+def test_a_start_waits_until_the_own_address_can_be_the_source(cable):
+    cable.ip("left", "addr", "del", "2001:db8::1/64", "dev", "eth0")
+    cable.ip("left", "addr", "add", "2001:db8::1/64", "dev", "eth0")
+    cable.ok("left", "start", V6)
+    assert "src 2001:db8::1 " in cable.ip("left", "route", "get", "2001:db8::99")
+
+
+def test_a_rewritten_ipv6_address_does_not_stay_the_source(cable, tmp_path):
+    with watching(cable, tmp_path, V6) as (process, _, _):
+        rests(process)
+        cable.ip("left", "addr", "replace", "2001:db8::10/64", "dev", "eth0")
+        wait(lambda: "src 2001:db8::1 " in cable.ip("left", "route", "get", "2001:db8::11"))
+        assert "2001:db8::10/64" in cable.ip("left", "addr")
+        rests(process)
+
+
+def test_it_yields_to_a_program_that_keeps_making_it_the_source(cable, tmp_path):
+    """NetworkManager does that if its profile lists the address first. Each correction loses packets."""
+
+    def addresses():
+        return cable.ip("left", "-4", "-br", "addr", "show", "eth0").split()[2:]
+
+    def put_first():
+        for verb in ("del", "add"):
+            cable.ip("left", "addr", verb, "192.0.2.1/24", "dev", "eth0")
+
+    cable.ok("left", "start", V4.replace("10-", "12-"))
+    cable.ok("left", "stop", V4.replace("10-", "12-"))  # this turns promote_secondaries on
+    with watching(cable, tmp_path, V4) as (process, says, _):
+        rests(process)
+        for _ in range(CORRECTIONS_MAX + 1):
+            wait(lambda: addresses() == ["192.0.2.1/24", "192.0.2.10/24"])
+            process.send_signal(signal.SIGSTOP)
+            put_first()
+            process.send_signal(signal.SIGCONT)
+        says("another program keeps making it a source address")
+        assert addresses() == ["192.0.2.10/24", "192.0.2.1/24"]
+        cable.ip("left", "addr", "del", "192.0.2.10/24", "dev", "eth0")
+        rests(process)
+        assert addresses() == ["192.0.2.1/24", "192.0.2.10/24"]
 
 
 def test_it_does_not_start_again_on_an_interface_that_has_lost_its_configuration(cable):

@@ -4,7 +4,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from synod.agent.api import cluster, files, nodes, plans, recovery, sites, status, units
+from synod.agent.api import cluster, files, networks, nodes, plans, recovery, sites, status, units
 from synod.agent.api.calls import PENDING, Agent, Call, Route, find_routes
 from synod.agent.api.groups import GroupService
 from synod.agent.api.long_waits import LongWaits
@@ -21,7 +21,7 @@ from synod.base.exits import ExitStatus
 from synod.base.usec import Usec
 from synod.engine.protocol.events import ClientGone
 
-_MODULES: Final = (cluster, files, nodes, plans, recovery, sites, status, units)
+_MODULES: Final = (cluster, files, networks, nodes, plans, recovery, sites, status, units)
 """The subjects whose handlers keep no state."""
 
 

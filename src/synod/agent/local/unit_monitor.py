@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from synod.agent.local.activation import ActivationFilter
+from synod.agent.local.address_interfaces import AddressInterfaces
 from synod.agent.local.clock import from_monotonic
 from synod.agent.local.device_waits import DeviceWaits
 from synod.agent.local.disks import DiskService
@@ -116,6 +117,7 @@ class UnitMonitor:
         self.jobs = JobRunner(self.manager, feed)
         self._health_checks = HealthChecks(self.manager)
         self.disks = DiskService(self.manager, feed)
+        self._address_interfaces = AddressInterfaces()
         self._device_waits = DeviceWaits(self.manager)
         self._generated = generated
         self._gate_files = gate_files
@@ -406,6 +408,7 @@ class UnitMonitor:
             )
         )
         self._health_checks.load(specs)
+        self._address_interfaces.load(units.values())
         self.disks.load(specs, self._mount_settings(mounts, has_new_files=listing is not None), parts)
 
     async def _rescan(self) -> tuple[Listing, Check]:

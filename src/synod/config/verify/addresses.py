@@ -1,18 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds the mistakes in Address= that its line alone does not show."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from ipaddress import ip_address, ip_network
 
 from synod.base.ids import UnitName
+from synod.config.addresses import interface_of, own_networks
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
-from synod.config.verify.view import View, at_mention
-from synod.early.address.interfaces import is_inside
-from synod.early.address.netlink import Kernel
+from synod.config.verify.view import View, at_mention, eligible
 from synod.early.address.owner import KEY
 from synod.early.address.settings import Address, parse_instance
 from synod.early.unit_names import split_name
+
+Networks = Callable[[], Mapping[str, Sequence[str] | None]]
+"""Returns the own_networks() of each node that runs units, or None for a node that does not tell."""
 
 
 def host_of(address: str) -> UnitName:
@@ -33,38 +36,50 @@ def shared_addresses(view: View, unit: LoadedUnit, annotation: Annotation) -> It
             yield at_mention(mention, unit, "contradiction", message, hint)
 
 
-def foreign_networks(view: View, unit: LoadedUnit) -> Iterator[Finding]:
-    """Report an address for which this machine has no interface, although it is meant to run the unit.
+def foreign_networks(view: View, unit: LoadedUnit, networks: Networks | None) -> Iterator[Finding]:
+    """Report an address for which this machine has no interface, or which no node at all could add.
 
-    Where= may exclude this node, which only the cluster knows.
+    ``networks`` is only called if this machine is not enough to tell. Where= is left to the cluster.
     """
     spec, annotation = view.spec(unit.name), unit.annotation
-    if annotation is None or spec is None or spec.where or not view.may_run_here(unit.name):
+    if annotation is None or spec is None:
         return
-    for mention in annotation.of(KEY) if view.node not in spec.avoid_nodes else ():
+    allowed = eligible(spec)
+
+    def may_run(node: str) -> bool:
+        return node not in spec.avoid_nodes and (allowed is None or node in allowed)
+
+    for mention in annotation.of(KEY):
         named = view.units.get(UnitName(mention.value))
-        lines = (line.value for _, line in named.assignments("Service", "Environment")) if named else ()
-        if named is None or any("SYNOD_INTERFACE=" in one for one in lines):
+        if named is None or interface_of(named):
             continue
-        if not _has_network(address := _address(mention.value)):
+        address = _address(mention.value)
+        if may_run(view.node) and _is_in(address, _networks_here()):
+            continue
+        hint = f"correct it, or name its interface as in {KEY}={address}@eth0"
+        theirs = [found for node, found in networks().items() if may_run(node)] if networks else []
+        if theirs and not any(_is_in(address, found) for found in theirs):
+            message = f"{KEY}={address} is in no network of any node that may run the unit"
+            yield at_mention(mention, unit, "unknown-network", message, hint)
+        elif may_run(view.node) and not spec.where:
             message = f"{KEY}={address} is in no network of this node"
-            hint = (
-                f"correct it, name its interface as in {KEY}={address}@eth0, or list other nodes in Nodes="
-            )
-            yield at_mention(mention, unit, "no-network", message, hint)
+            yield at_mention(mention, unit, "no-network", message, f"{hint}, or list other nodes in Nodes=")
 
 
 def _address(unit: str) -> Address:
     return parse_instance(split_name(unit).instance or "")
 
 
-def _has_network(address: Address) -> bool:
-    """Return whether an interface of this machine is in the network; true if the kernel does not tell."""
+def _networks_here() -> list[str] | None:
     try:
-        kernel = Kernel()
-        try:
-            return any(is_inside(address, one) for one in kernel.holdings(address.family))
-        finally:
-            kernel.socket.close()
+        return own_networks()
     except OSError:
+        return None
+
+
+def _is_in(address: Address, networks: Sequence[str] | None) -> bool:
+    """Return whether an address is in one of a node's networks; true if these are unknown."""
+    try:
+        return networks is None or any(ip_address(address.packed) in ip_network(one) for one in networks)
+    except ValueError:  # another node has sent the text
         return True

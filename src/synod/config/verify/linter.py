@@ -24,7 +24,7 @@ from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.ocf import is_role, resource_of
 from synod.config.settings import load_host
 from synod.config.specifiers import Host
-from synod.config.verify.addresses import foreign_networks, host_of, shared_addresses
+from synod.config.verify.addresses import Networks, foreign_networks, host_of, shared_addresses
 from synod.config.verify.dependencies import circles, edges
 from synod.config.verify.files import (
     gate_removed,
@@ -64,6 +64,7 @@ def verify(
     extra_check: Callable[[LoadedUnit], Iterator[Finding]] | None = None,
     members: Collection[str] = (),
     programs: Path | None = None,
+    networks: Networks | None = None,
 ) -> list[Finding]:
     """Check all units below a root, or only the given files in the context of those units.
 
@@ -73,7 +74,7 @@ def verify(
     ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it needs no watchdog.
     ``extra_check`` is called for each unit; it is for a check that runs programs.
     ``members`` are the cluster's nodes, if known. ``programs`` is the root of this node's programs, if any.
-    The findings are sorted by file and line.
+    ``networks`` asks the cluster for those of its nodes. The findings are sorted by file and line.
     """
     host, run = load_host(root), generator_run(root)
     index, findings = index_of(root)
@@ -97,7 +98,7 @@ def verify(
         if programs is not None and (files is not None or view.may_run_here(name)):
             findings += _confined(missing_program(units[name], host, programs), name)
         if programs == Path("/"):
-            findings += _confined(foreign_networks(view, units[name]), name)
+            findings += _confined(foreign_networks(view, units[name], networks), name)
     findings += _confined(circles(view, subjects))
     if stop_usec is not None:
         findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))

@@ -1,13 +1,29 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Chooses the interface for an address, and adds the address there."""
 
+import posix
 from _socket import AF_INET
 from errno import EEXIST
+from time import monotonic, sleep
 
 from synod.early.address.neighbours import Segment, show_mac
-from synod.early.address.netlink import IFF_LOOPBACK, IFF_LOWER_UP, IFF_UP, Holding, Kernel, Link
-from synod.early.address.records import ADOPTABLE, FOREIGN, OWNED, configured
+from synod.early.address.netlink import (
+    IFA_F_DADFAILED,
+    IFA_F_DEPRECATED,
+    IFA_F_TENTATIVE,
+    IFF_LOOPBACK,
+    IFF_LOWER_UP,
+    IFF_UP,
+    Holding,
+    Kernel,
+    Link,
+)
+from synod.early.address.records import ADOPTABLE, BY_NETWORK, FOREIGN, OWNED, configured
 from synod.early.address.settings import Address, AddressError
+
+# Duplicate address detection takes up to two seconds with the kernel's defaults (RFC 4862, 5.4).
+DETECTION_SEC = 3
+DETECTION_POLL_SEC = 0.05
 
 
 def is_inside(address: Address, holding: Holding) -> bool:
@@ -23,22 +39,40 @@ def has_network(address: Address, link: Link, holdings: list[Holding]) -> bool:
 
 
 def own_addresses(family: int, holdings: list[Holding]) -> list[Holding]:
-    """Return those of a family's addresses that belong to the node's configuration, and do not float."""
+    """Return those of a family's addresses that belong to the node's configuration, and do not float.
+
+    An IPv6 address counts once it has passed duplicate address detection. Until then it cannot be a source.
+    """
 
     def floats(one: Holding) -> bool:
         address = Address(family, one.packed, one.prefix)
         return one.is_ours or OWNED.exists(address) or ADOPTABLE.exists(address)
 
-    return [one for one in holdings if one.is_global and not floats(one)]
+    return [one for one in holdings if not one.flags & IFA_F_TENTATIVE and not floats(one)]
+
+
+def settled_holdings(address: Address, links: dict[int, Link], kernel: Kernel) -> list[Holding]:
+    """Return Kernel.holdings(), after a bounded wait for the addresses that the network has just got."""
+
+    def is_pending(one: Holding) -> bool:
+        is_tentative = one.flags & (IFA_F_TENTATIVE | IFA_F_DADFAILED) == IFA_F_TENTATIVE
+        has_carrier = one.index in links and bool(links[one.index].flags & IFF_LOWER_UP)
+        return is_tentative and has_carrier and is_inside(address, one)
+
+    deadline = monotonic() + DETECTION_SEC
+    while any(map(is_pending, holdings := kernel.holdings(address.family))) and monotonic() < deadline:
+        sleep(DETECTION_POLL_SEC)
+    return holdings
 
 
 def has_lost_configuration(address: Address, link: Link, own: list[Holding]) -> bool:
-    """Return whether an interface has none of the own_addresses(), after this unit has seen one there.
+    """Return whether an interface has no global one of the own_addresses(), after it has had one.
 
-    An interface that has never had one is meant for floating addresses only.
+    An interface that has never had one is meant for floating addresses only. A call that finds one records
+    that. On a node that lacks the address, the agent makes that call (agent/local/address_interfaces.py).
     """
     record = configured(link.name)
-    if not any(one.index == link.index and one.packed != address.packed for one in own):
+    if not any(one.index == link.index and one.is_global and one.packed != address.packed for one in own):
         return record.exists(address)
     try:
         if not record.exists(address):
@@ -46,6 +80,13 @@ def has_lost_configuration(address: Address, link: Link, own: list[Holding]) -> 
     except OSError:
         pass  # an address that works must not fail for this
     return False
+
+
+def is_abandoned(address: Address, link: Link, own: list[Holding]) -> bool:
+    """Return whether an interface has lost its configuration, or the network for which it was chosen."""
+    if has_lost_configuration(address, link, own):
+        return True
+    return not has_network(address, link, own) and BY_NETWORK.exists(address)
 
 
 def require_configuration(address: Address, link: Link, own: list[Holding]) -> None:
@@ -57,13 +98,17 @@ def require_configuration(address: Address, link: Link, own: list[Holding]) -> N
         )
 
 
-def is_source(address: Address, link: Link, holdings: list[Holding], own: list[Holding]) -> bool:
-    """Return whether an IPv4 address precedes all of the node's own in its network, and so is the source."""
-    if address.family != AF_INET or address.prefix == 32:  # no route leads through these
+def is_source(address: Address, held: Holding, holdings: list[Holding], own: list[Holding]) -> bool:
+    """Return whether the kernel may choose the address, which it has as ``held``, instead of an own one.
+
+    That is so if an IPv6 address is not deprecated, or an IPv4 address precedes the own ones in its network.
+    """
+    if address.family != AF_INET:
+        return not held.flags & IFA_F_DEPRECATED
+    if address.prefix == 32:  # no route leads through it
         return False
-    peers = [one for one in own if one.index == link.index and is_inside(address, one)]
-    first = next((one for one in holdings if one.packed == address.packed or one in peers), None)
-    return first is not None and first.index == link.index and bool(peers) and first not in peers
+    peers = [one for one in own if one.index == held.index and is_inside(address, one)]
+    return bool(peers) and next(one for one in holdings if one is held or one in peers) is held
 
 
 def withdraw(address: Address, link: Link, kernel: Kernel) -> None:
@@ -85,7 +130,7 @@ def choose_link(address: Address, links: dict[int, Link], holdings: list[Holding
         raise AddressError(f"{address}: {reason}", 6)
     fitting = [
         holding
-        for holding in holdings
+        for holding in own_addresses(address.family, holdings)
         if holding.packed != address.packed
         and is_inside(address, holding)
         and holding.index in links
@@ -175,10 +220,16 @@ def take(
             FOREIGN.write(address)
         raise
     for holding in kernel.copies(address):
-        if not holding.is_ours:
+        if not holding.is_ours and is_old_kernel():  # on a newer one, another program has erased the mark
             kernel.delete(address, link.index)
             reason = "this kernel cannot mark addresses; Linux 5.18 or later is needed"
             raise AddressError(f"{address}: {reason}", 6)
+
+
+def is_old_kernel() -> bool:
+    """Return whether this is a release of Linux from before IFA_PROTO."""
+    major, _, rest = posix.uname().release.partition(".")
+    return (int(major), int(rest[: len(rest) - len(rest.lstrip("0123456789"))] or 0)) < (5, 18)
 
 
 def remove(address: Address, kernel: Kernel) -> None:

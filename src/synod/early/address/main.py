@@ -6,10 +6,18 @@ import posix
 import sys
 from errno import EACCES, EPERM
 
-from synod.early.address.interfaces import choose_link, existing, remove, take
+from synod.early.address.interfaces import (
+    choose_link,
+    existing,
+    has_network,
+    own_addresses,
+    remove,
+    settled_holdings,
+    take,
+)
 from synod.early.address.neighbours import Segment, announce
 from synod.early.address.netlink import Kernel, Link, network_namespace
-from synod.early.address.records import FOREIGN, OWNED
+from synod.early.address.records import BY_NETWORK, FOREIGN, OWNED
 from synod.early.address.settings import (
     Address,
     AddressError,
@@ -60,7 +68,8 @@ def main(arguments: list[str]) -> int:
 
 def start(address: Address, kernel: Kernel) -> int:
     """Add and announce the address. Under systemd, then go on with keep()."""
-    links, holdings = kernel.links(), kernel.holdings(address.family)
+    links = kernel.links()
+    holdings = settled_holdings(address, links, kernel)
     FOREIGN.remove(address)
     try:
         link = existing(address, links, holdings)
@@ -77,6 +86,10 @@ def start(address: Address, kernel: Kernel) -> int:
     elif wanted and link.name != wanted:
         reason = f"is already on {link.name}, not on {wanted}; stop this unit, then start it"
         raise AddressError(f"{address} {reason}")
+    if not wanted and has_network(address, link, own_addresses(address.family, holdings)):
+        BY_NETWORK.write(address)
+    else:
+        BY_NETWORK.remove(address)
     segment = Segment(link, address) if link.has_neighbours else None
     announce(segment)
     OWNED.write(address)  # only now after a handover: a failed adoption leaves the address to Pacemaker

@@ -26,17 +26,19 @@ NLMSG_ERROR, NLMSG_DONE = 2, 3
 RTM_GETLINK, RTM_SETLINK, RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 18, 19, 20, 21, 22
 RTMGRP_LINK, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 0x1, 0x10, 0x100
 NLM_REQUEST, NLM_ACK, NLM_DUMP, NLM_EXCL, NLM_CREATE = 0x1, 0x4, 0x300, 0x200, 0x400
-NLM_DUMP_INTR = 0x10
+NLM_DUMP_INTR, NLM_REPLACE = 0x10, 0x100
 NLA_F_NESTED = 0x8000
 # linux/if_link.h, linux/if_addr.h, linux/if_arp.h, linux/if.h
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_AF_SPEC, IFLA_INET_CONF = 1, 3, 26, 1
 IPV4_DEVCONF_PROMOTE_SECONDARIES = 20  # linux/ip.h
 IFA_ADDRESS, IFA_LOCAL, IFA_CACHEINFO, IFA_FLAGS, IFA_PROTO = 1, 2, 6, 8, 11
-IFA_F_NODAD, IFA_F_NOPREFIXROUTE = 0x02, 0x200
+IFA_F_NODAD, IFA_F_DADFAILED, IFA_F_DEPRECATED, IFA_F_TENTATIVE = 0x02, 0x08, 0x20, 0x40
+IFA_F_NOPREFIXROUTE = 0x200
 IFF_UP, IFF_LOOPBACK, IFF_NOARP, IFF_LOWER_UP = 0x1, 0x8, 0x80, 0x10000
 ARPHRD_ETHER = 1
 # Marks an address as Synod's. Values below 4 belong to the kernel; any other value would do.
 MARK = b"\x53"
+IPV4_LINK_LOCAL = b"\xa9\xfe"  # 169.254.0.0/16 (RFC 3927)
 
 
 class Link:
@@ -53,10 +55,12 @@ class Holding:
     """An address that an interface of this node has."""
 
     def __init__(
-        self, index: int, packed: bytes, prefix: int, is_ours: bool, is_global: bool = True
+        self, index: int, packed: bytes, prefix: int, is_ours: bool, scope: int = 0, flags: int = 0
     ) -> None:
         self.index, self.packed, self.prefix, self.is_ours = index, packed, prefix, is_ours
-        self.is_global = is_global  # its scope is neither the link nor the host
+        self.flags = flags  # the lower eight of IFA_F_*
+        # dhcpcd gives the global scope to the link-local address that it takes when its lease has ended.
+        self.is_global = not scope and not (len(packed) == 4 and packed.startswith(IPV4_LINK_LOCAL))
 
 
 class Kernel:
@@ -124,12 +128,12 @@ class Kernel:
         for body in self.ask(RTM_GETADDR, NLM_DUMP, pack("=BBBBI", family, 0, 0, 0, 0)):
             if part not in body:  # each of hundreds of units would parse the addresses of all others
                 continue
-            kind, prefix, _, scope, index = unpack_from("=BBBBI", body)
+            kind, prefix, flags, scope, index = unpack_from("=BBBBI", body)
             values = attributes(body, 8)
             # On a point-to-point link, IFA_ADDRESS is the peer's address.
             packed = values.get(IFA_LOCAL) or values.get(IFA_ADDRESS, b"")
             if kind == family:
-                found.append(Holding(index, packed, prefix, values.get(IFA_PROTO) == MARK, not scope))
+                found.append(Holding(index, packed, prefix, values.get(IFA_PROTO) == MARK, scope, flags))
         return found
 
     def interfaces_with(self, address: Address) -> list[str]:
@@ -138,8 +142,11 @@ class Kernel:
         links = self.links() if indexes else {}
         return sorted(links[index].name if index in links else f"interface {index}" for index in indexes)
 
-    def add(self, address: Address, link: Link, is_network_there: bool) -> None:
-        """Add an address with MARK. ``is_network_there`` says that the link already has the route."""
+    def add(self, address: Address, link: Link, is_network_there: bool, *, replace: bool = False) -> None:
+        """Add an address with MARK. ``is_network_there`` says that the link already has the route.
+
+        With ``replace``, an address that the link already has gets these properties, without a gap.
+        """
         values = [(IFA_LOCAL, address.packed), (IFA_ADDRESS, address.packed), (IFA_PROTO, MARK)]
         if address.family == AF_INET6:
             # The address was already probed, and the kernel's own check would take another second. The route
@@ -151,7 +158,7 @@ class Kernel:
             # A route for a longer prefix would be preferred, and have this address as its source.
             values.append((IFA_FLAGS, pack("=I", IFA_F_NOPREFIXROUTE)))
         body = self.address_body(address, link.index, values)
-        self.ask(RTM_NEWADDR, NLM_ACK | NLM_CREATE | NLM_EXCL, body)
+        self.ask(RTM_NEWADDR, NLM_ACK | NLM_CREATE | (NLM_REPLACE if replace else NLM_EXCL), body)
 
     def delete(self, address: Address, index: int) -> None:
         """Remove an address from an interface, unless either is gone already."""

@@ -60,10 +60,12 @@ REMOVED = Record(ADDRESSES, ".removed")
 """The monitor has removed the address of the run whose $INVOCATION_ID is in the file; for ExecStopPost=."""
 FOREIGN = Record(ADDRESSES, ".foreign")
 """The last start was refused, because this node had the address from another source."""
+BY_NETWORK = Record(ADDRESSES, ".by-network")
+"""The unit names no interface, and its last start has found the address's network on one."""
 ADOPTABLE = Record(HANDOVER, "")
 """Pacemaker has added the address, perhaps with another prefix length. See "synodctl handover prepare"."""
 
 
 def configured(interface: str) -> Record:
-    """Return the record that the address has been beside one of the node's own on an interface."""
+    """Return the record that an interface for the address has had one of the node's own addresses."""
     return Record(ADDRESSES, f".{interface}.configured")

@@ -16,8 +16,8 @@ from _socket import (
 from time import monotonic, sleep
 
 from synod.early.address.interfaces import (
-    has_lost_configuration,
     has_network,
+    is_abandoned,
     is_source,
     own_addresses,
     require_carrier,
@@ -48,6 +48,9 @@ RETRY_SEC = 1
 # Changes come in bursts. The pause also limits the work if another program keeps removing the address.
 SETTLE_SEC = 0.1
 AGENT_SEC = 5
+# NetworkManager restores the order of the addresses in its profile at once, and each round loses packets.
+# After this many corrections within this time, the address stays as the other program has left it.
+CORRECTIONS_MAX, CORRECTIONS_SEC = 3, 10
 
 
 class Watch:
@@ -56,6 +59,9 @@ class Watch:
     def __init__(self, address: Address, link: Link, kernel: Kernel) -> None:
         self.address, self.link, self.kernel = address, link, kernel
         self.problem, self.problem_since = "", 0.0
+        self.corrected_at: list[float] = []
+        self.is_contested = False
+        """Whether the address may be a source, because another program has undone the corrections."""
         self.repeats = repeat_times()
         self.interval_sec = parse_announce_interval(setting("SYNOD_ANNOUNCE_SEC"))
         self.late_at: float | None = monotonic() + LATE_REPEAT_SEC
@@ -78,9 +84,10 @@ class Watch:
                 self.set_problem(f"{self.address} on {self.link.name}: {error.strerror or error}")
             if self.problem and monotonic() - self.problem_since >= timeout_sec:
                 fail(self.address, self.problem)
-            due = self.repeats[0] if self.repeats else None if until_in_order else self.late_at
+            may_end = until_in_order and not self.is_contested
+            due = self.repeats[0] if self.repeats else None if may_end else self.late_at
             repeat_sec = None if due is None else max(due - monotonic(), 0)
-            if self.problem or not until_in_order:
+            if self.problem or not may_end:
                 self.wait(RETRY_SEC if self.problem else repeat_sec)
             elif repeat_sec is None:
                 return
@@ -93,11 +100,9 @@ class Watch:
         """Add and announce the address as necessary. Raises AddressError or OSError if it is not usable."""
         address, old = self.address, self.link
         links, holdings = self.kernel.links(), self.kernel.holdings(address.family)
-        link = next((links.get(one.index) for one in holdings if one.packed == address.packed), None)
-        if link is not None and is_misplaced(
-            address, link, holdings, own_addresses(address.family, holdings)
-        ):
-            withdraw(address, link, self.kernel)
+        held = next((one for one in holdings if one.packed == address.packed), None)
+        link = None if held is None else links.get(held.index)
+        if held is not None and link is not None and not self.correct(held, link, holdings):
             self.link, link, holdings = link, None, self.kernel.holdings(address.family)
         is_lost = link is None
         if link is None:
@@ -113,6 +118,29 @@ class Watch:
         else:
             return
         announce(Segment(link, address) if link.has_neighbours else None)
+
+    def correct(self, held: Holding, link: Link, holdings: list[Holding]) -> bool:
+        """Keep the address from being a source, and return whether it is still on its interface."""
+        address, own = self.address, own_addresses(self.address.family, holdings)
+        if is_abandoned(address, link, own):
+            withdraw(address, link, self.kernel)
+            return False
+        self.corrected_at = [at for at in self.corrected_at if at > monotonic() - CORRECTIONS_SEC]
+        is_wrong = is_source(address, held, holdings, own)
+        is_contested = is_wrong and (self.is_contested or len(self.corrected_at) >= CORRECTIONS_MAX)
+        if is_contested != self.is_contested:
+            self.is_contested = is_contested
+            advice = ", where another program keeps making it a source address; remove it from that program"
+            say(f"{address} is on {link.name}{advice if is_contested else ''}")
+        if is_contested or not is_wrong:
+            return True
+        self.corrected_at.append(monotonic())
+        if address.family == AF_INET:
+            withdraw(address, link, self.kernel)  # it comes back behind the node's own address
+            return False
+        found = Address(address.family, held.packed, held.prefix)
+        self.kernel.add(found, link, has_network(address, link, own), replace=True)
+        return True
 
     def add_again(self, links: dict[int, Link], holdings: list[Holding]) -> Link:
         """Add a lost address, and return its interface. Raises AddressError or OSError."""
@@ -137,9 +165,7 @@ class Watch:
         if not self.problem:
             self.problem_since = monotonic()
         self.problem = problem
-        text = problem or f"{self.address} is on {self.link.name}"
-        print(text, file=sys.stderr)
-        notify(f"STATUS={text}")
+        say(problem or f"{self.address} is on {self.link.name}")
 
     def wait(self, seconds: float | None) -> None:
         """Wait for a change of any link or address. The messages are dropped: repair() reads the tables."""
@@ -154,12 +180,10 @@ class Watch:
             return  # a timeout, an empty queue, or a queue overflow
 
 
-def is_misplaced(address: Address, link: Link, holdings: list[Holding], own: list[Holding]) -> bool:
-    """Return whether an address must leave its interface, to come back behind the node's own address.
-
-    ``own`` are the own_addresses() among the ``holdings``.
-    """
-    return has_lost_configuration(address, link, own) or is_source(address, link, holdings, own)
+def say(text: str) -> None:
+    """Write a line to the journal, and make it the unit's status."""
+    print(text, file=sys.stderr)
+    notify(f"STATUS={text}")
 
 
 def repeat_times() -> list[float]:

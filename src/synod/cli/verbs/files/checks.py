@@ -12,11 +12,15 @@ import subprocess
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from synod.api import methods
+from synod.api.parameters import NoParams
 from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
+from synod.cli.common.client import query
 from synod.config.edits import subject
 from synod.config.finding import Severity
 from synod.config.secrets import SAFE_WAY, is_out_of_reach, password_line, private_part
@@ -124,8 +128,8 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     """Return the warnings of ``synodctl verify`` for unit files. Raises ConfigError with the first error.
 
     An unknown key in one of these files is an error too. In an installed file it remains a warning: the
-    unit may be running, and the key may be one of a later version. The same holds for an address that this
-    node could not add, and for units that would wait for each other.
+    unit may be running, and the key may be one of a later version. The same holds for an address that no
+    node could add, and for units that would wait for each other.
     """
     for path in files:
         if not path.stat().st_size and path.suffix != ".conf":
@@ -133,14 +137,23 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
         for problem in unit_syntax.parse(path.read_bytes(), str(path)).problems:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
     here = Paths.from_environment()  # ``paths`` may have only a copy of the unit directories
-    findings = verify((paths or here).root, files, extra_check=MetadataCheck(here), programs=here.root)
+    root, check = (paths or here).root, MetadataCheck(here)
+    findings = verify(root, files, extra_check=check, programs=here.root, networks=cache(_networks))
     given = {str(path.absolute()) for path in files}
     for found in findings:
-        if found.code in ("unknown-key", "no-network", "wait-cycle") and found.file in given:
+        if found.code in ("unknown-key", "unknown-network", "wait-cycle") and found.file in given:
             raise ConfigError(f"{replace(found, severity=Severity.ERROR)}; nothing was installed")
         if found.severity is Severity.ERROR:
             raise ConfigError(f"{found}; nothing was installed")
     return [str(found) for found in findings if found.severity is Severity.WARNING]
+
+
+def _networks() -> Mapping[str, Sequence[str] | None]:
+    """Return the networks of the nodes, or no nodes if the agent cannot tell."""
+    try:
+        return query(methods.NETWORKS, NoParams()) or {}
+    except SynodError:
+        return {}
 
 
 def unknown_nodes(files: Sequence[Path], members: Collection[str]) -> list[str]:
