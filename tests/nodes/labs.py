@@ -13,7 +13,14 @@ import pytest
 
 from harness.builds import package_of
 from harness.cluster import FAST_LEASE_SEC, LEASE_FILE, NODES, Cluster, boot
-from harness.packages import ACCESS, PACEMAKER_AND_POSTGRESQL, SERVICES, STORAGE, only_daemons
+from harness.packages import (
+    ACCESS,
+    NETWORK_MANAGERS,
+    PACEMAKER_AND_POSTGRESQL,
+    SERVICES,
+    STORAGE,
+    only_daemons,
+)
 from synod.lab import remains
 from synod.lab.cluster import DIRECTORY
 from tests.nodes.inspection import Journals
@@ -62,7 +69,7 @@ class Needs:
 
     release: str
     image: str = "plain"
-    """``plain``, ``access``, ``services``, ``storage`` or ``pacemaker``; see harness.packages."""
+    """A key in ``packages``, such as ``services`` or ``storage``; see harness.packages."""
     kernel: bool = False
     """Whether each node has its own kernel, disks and a second network; see synod.lab.kernel."""
     nodes: int = len(NODES)
@@ -91,6 +98,7 @@ class Needs:
             "access": SERVICES if self.release == "trixie" else ACCESS,
             "services": SERVICES,
             "storage": STORAGE,
+            "network": NETWORK_MANAGERS,
             "pacemaker": PACEMAKER_AND_POSTGRESQL,
         }[self.image]
 

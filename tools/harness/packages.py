@@ -70,6 +70,8 @@ STORAGE: Final = (
     "xfsprogs",
 )
 """For nodes with their own kernel: file systems, block devices, and services that use them."""
+NETWORK_MANAGERS: Final = ("dhcpcd-base", "dnsmasq-base", "ifenslave", "ifupdown", "network-manager")
+"""With systemd-networkd, which every image has, and a DHCP server."""
 
 
 def only_daemons(*names: str) -> str:
