@@ -12,6 +12,7 @@ newer request.
 from simtest.checks.base import Checker, LogChecker, Machines
 from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
+from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.protocol.effects import Effect, WriteLease
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import (
@@ -133,7 +134,10 @@ class GrantChecker(Checker):
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Record a stop for the lease whose required stop command has failed."""
         if (old, new) == ("deactivating", "failed") and machine.services.behaviour(unit).has_stop_command:
-            is_for_lease = machine.watchdog.is_armed and LEASE not in machine.run
+            # A new agent has no lease file before its first renewal, and may stop a unit on request then.
+            timing = LeaseTiming().of(self.state.nodes.get(machine.name))
+            is_expiring = machine.watchdog.left <= timing.lease - timing.spare - timing.stop_at
+            is_for_lease = machine.watchdog.is_armed and LEASE not in machine.run and is_expiring
             if is_for_lease and self._is_exclusive(machine, unit):
                 self._unfinished[machine.name] = machine.boots, unit
 
