@@ -10,7 +10,9 @@ from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.cli.verbs.simulate.directory import read_directory
 from synod.engine.protocol.requests import HealthCheckFailed, MoveTo, PauseAll, StartUnits, StopUnits
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
+from synod.planner.whatif.rollout import roll_out
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -266,6 +268,16 @@ def test_the_address_of_a_stopped_unit_stays_down(tmp_path: Path, keys: str) -> 
         reload(world, tmp_path, **units)
         holder_becomes(world, "")
     assert order.lines == []
+
+
+@all_kinds
+def test_a_plan_shows_that_an_address_starts_or_stops(tmp_path: Path, keys: str) -> None:
+    plain = "Instances=all" if "all" in keys else keys
+    worlds = running(tmp_path, web=plain), running(tmp_path, web=f"{keys}\n{LINE}")
+    for (now, later), action in ((worlds, "start"), (worlds[::-1], "stop")):
+        annotations = {u(V4): UnitSpec(unit=u(V4))} | later["a"].specs
+        outcomes = roll_out(decode_state(encode_state(state(now))), annotations, NodeName("a"))
+        assert {one.unit: one.action for one in outcomes if one.action != "nothing"} == {u(V4): action}
 
 
 def test_an_address_goes_to_its_new_unit(tmp_path: Path) -> None:

@@ -3,7 +3,7 @@
 
 The prediction comes from running the leader's planner on a copy of the state. A change of an annotation
 alone restarts no unit (docs/safety.md, 7.1). Units move only for the sake of waiting units that the change
-makes placeable.
+makes placeable. The addresses of Address= start and stop with their lines.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,7 +17,7 @@ from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import pulled_in
-from synod.model.unit_state import UP_STATES
+from synod.model.unit_state import UP_STATES, is_address
 from synod.planner.units.constraints import stands_in_the_way
 from synod.planner.units.plan import Decision, InPlace, Placement, Withdrawal
 from synod.planner.whatif.dry_run import say, settle
@@ -57,6 +57,7 @@ def roll_out(
     annotations, the result is the leader's next decisions for the current state.
     """
     before = _homes(state)
+    started = {unit: tuple(sorted(row.running_on)) for unit, row in state.rows.items() if row.is_wanted}
     for unit, spec in annotations.items():
         for report in _reports(state, unit, spec, here, is_running=unit in running):
             say(state, report)
@@ -68,6 +69,7 @@ def roll_out(
         more = [one for one in _dependents(state, provider) if one.unit not in found]
         found |= {one.unit: one for one in more}
         queue += more
+    found = {one.unit: one for one in _addresses(state, started)} | found
     for unit in annotations:
         if unit not in found:
             homes = _homes(state).get(unit, ())
@@ -116,6 +118,21 @@ def _outcomes(taken: Sequence[Decision], before: Homes, after: Homes) -> Iterato
         else:
             action, reason = Action.START, f"it should be running, and may run on {one.node}"
         yield Outcome(unit=one.unit, action=action, before=old, after=new, reason=reason)
+
+
+def _addresses(state: ClusterState, started: Homes) -> Iterator[Outcome]:
+    """Yield the starts and stops of addresses that need no decision of the planner.
+
+    ``started`` has the units that were wanted before the change, with the nodes on which they ran.
+    """
+    for unit in filter(is_address, state.rows):
+        row = state.rows[unit]
+        if row.desired is Desired.STOPPED and started.get(unit):
+            reason = "no unit has it in Address= any more"
+            yield Outcome(unit=unit, action=Action.STOP, before=started[unit], after=(), reason=reason)
+        elif row.is_floating and row.is_wanted and unit not in started:
+            reason = f"{row.owner} is running; the nodes elect the node of its address"
+            yield Outcome(unit=unit, action=Action.START, before=(), after=(), reason=reason)
 
 
 def _dependents(state: ClusterState, provider: Outcome) -> Iterator[Outcome]:
