@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The address of examples/patroni follows the primary that Debian's Patroni chooses.
 
-One client writes to the address, and one to each server. The kernels report when they have the address.
+A client writes to the address. The kernels report when they have the address.
 """
 
-import contextlib
 import re
 from datetime import UTC, datetime
 from itertools import pairwise
@@ -23,8 +22,7 @@ pytestmark = [
     needs(image="services", daemons=("etcd", "patroni"), in_order=True),
 ]
 
-CHECK_USEC = 2 * (1 + 2) * 1_000_000
-"""The longest time that the example's two failed checks take, each with its interval and its timeout."""
+MONITOR = "echo $$ >/run/monitor.pid; TZ=UTC exec ip -ts monitor address"
 
 
 class Stay(NamedTuple):
@@ -68,22 +66,18 @@ def shop(module_lab: Cluster) -> Cluster:
 
 
 def test_the_address_follows_a_switchover_and_a_power_loss(shop: Cluster) -> None:
-    monitors = {node: shop.begin(node, "env", "TZ=UTC", "ip", "-ts", "monitor", "address") for node in PEER}
+    monitors = {node: shop.begin(node, "sh", "-c", MONITOR) for node in PEER}
     PATRONI.follow(shop, "Prepare Patroni")
     PATRONI.follow(shop, "Start")
     second = synchronous_replica(shop)
     first = PEER[second]
     PATRONI.create_table(shop, first)
 
-    with contextlib.ExitStack() as stack:
-        client = stack.enter_context(writing(shop, PATRONI.url()))
-        probe = stack.enter_context(writing(shop, PATRONI.url(shop.lab.state.address(first))))
+    with writing(shop, PATRONI.url()) as client:
         client.next_write()
-        probe.next_write()
         PATRONI.follow(shop, "Switch over")
         client.next_write()
         assert synchronous_replica(shop) == first
-        demoted_at = probe.writes()[-1].end
         health = shop.run("node3", "synodctl", "is-healthy")
         assert health.returncode == 0, health.stdout
 
@@ -92,9 +86,8 @@ def test_the_address_follows_a_switchover_and_a_power_loss(shop: Cluster) -> Non
         client.next_write()
         assert client.lost() == []
 
-    shop.ok(first, "pkill", "-x", "ip")
+    shop.ok(first, "sh", "-c", "kill $(cat /run/monitor.pid)")
     ends = {first: clock(), second: lost_at}
     found = sorted(one for node in PEER for one in stays(node, shop.finish(monitors[node])[1], ends[node]))
     assert [one.node for one in found] == [first, second, first]
     assert all(earlier.end < later.begin for earlier, later in pairwise(found))
-    assert found[0].end - demoted_at < CHECK_USEC

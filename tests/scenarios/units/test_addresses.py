@@ -9,7 +9,14 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.cli.verbs.simulate.directory import read_directory
-from synod.engine.protocol.requests import HealthCheckFailed, MoveTo, PauseAll, StartUnits, StopUnits
+from synod.engine.protocol.requests import (
+    HealthCheckFailed,
+    MoveTo,
+    NodeChecked,
+    PauseAll,
+    StartUnits,
+    StopUnits,
+)
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.planner.whatif.rollout import roll_out
@@ -146,6 +153,23 @@ def test_the_addresses_of_a_per_node_unit_go_where_it_is_healthy(tmp_path: Path,
     expect(world, "", "", SEC)
     assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False)).status == 0
     becomes(world, lambda: where(world, V4) in ("a", "c"), "the address is back")
+
+
+@both_kinds
+def test_the_addresses_of_a_check_go_to_a_node_that_passes(tmp_path: Path, keys: str) -> None:
+    def report(**results: bool) -> None:
+        for name, has_passed in results.items():
+            synodctl(world, name, NodeChecked(unit=u("web"), has_passed=has_passed))
+
+    world = installed(tmp_path, keys, "Instances=all", "NodeCheck=primary", "HealthCheck=true")
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False)).status == 0
+    becomes(world, lambda: where(world, "web") == "abc", "the check runs everywhere")
+    report(a=True, b=False, c=False)
+    expect(world, "abc", "a")
+    report(a=False)
+    expect(world, "abc", "", 2 * SEC)
+    report(c=True)
+    expect(world, "abc", "c", 2 * SEC)
 
 
 @both_kinds

@@ -3,6 +3,7 @@
 
 The address always follows its owner (ColocateWith=). It starts before an owner with a single instance, which
 may bind to it. With several instances it starts after one of them, and leaves that as soon as it is down.
+An owner with NodeCheck= stays up when its check fails, so its address tests the result instead.
 
 The generator writes the settings of the address into its drop-in, where the agent reads them like any
 annotation. config/addresses.py gives the same settings to the programs that read files before a reload.
@@ -69,6 +70,7 @@ class Owner:
         """The unit of each address -> its interface or "", and the file and line that name it."""
         self.is_single = True
         self._passed: list[Assignment] = []
+        self._check = {"NodeCheck": "", "HealthCheck": ""}
         for file in files:
             for one in file.assignments:
                 if one.section == SECTION and not is_type_wide(file.path):
@@ -77,6 +79,8 @@ class Owner:
     def _assign(self, one: Assignment, path: str) -> None:
         if one.key == "Instances":
             self.is_single = one.value.lstrip("0") in ("", "1")
+        elif one.key in self._check:
+            self._check[one.key] = one.value
         elif one.key in INHERITED_KEYS or one.key in PLACING_KEYS:
             self._passed.append(one)
         elif one.key == KEY and not one.value:
@@ -100,6 +104,8 @@ class Owner:
         lines += [f"[{SECTION}]", "ColocateWith=" + self.unit]
         # The owner's stickiness counts for both.
         lines += ["Stickiness=0"] if self.is_single else ["BindsTo=" + self.unit, "After=" + self.unit]
+        if all(self._check.values()):
+            lines.append(f"Where={self._check['NodeCheck']}=1")
         for one in self._passed:
             if one.key in INHERITED_KEYS or not self.is_single:
                 try:
