@@ -4,6 +4,7 @@
 The expected meaning of unusual input is what ``keepalived --dump-conf`` 2.2.7 shows for it.
 """
 
+import contextlib
 import os
 import re
 import subprocess
@@ -29,6 +30,7 @@ IMPORT = ["import", "keepalived"]
 EXAMPLE = GOLDEN / "keepalived"
 PAIR = [f"{node}={EXAMPLE}/{node}/keepalived.conf" for node in ("lb2", "lb1")]
 SCRIPT = "vrrp_script s { script /bin/true }\n"
+PROCESS = "vrrp_track_process p {\nprocess d\nweight 10\ndelay 0.5\nfork_delay 4\n}\n"
 GROUP = "vrrp_sync_group g { group { v } }\n"
 FILE = Path("k.conf")
 
@@ -86,6 +88,9 @@ MEANINGS = {
     "SYNOD_ANNOUNCE_SEC=5": "global_defs { vrrp_garp_master_refresh 7 }\n"
     + instance("garp_master_refresh 5"),
     "HealthCheckRise=4": SCRIPT.replace(" }", "\nrise 4 }") + instance("track_script { s }"),
+    "Prefer=vrrp-v-process-p=1:10": PROCESS + instance("track_process { p }"),
+    "Threshold=2\nHealthCheckRise=5": PROCESS + instance("track_process { p }"),
+    "1: vrrp_track_process p: nothing tracks it": PROCESS + instance(),
     "Where=vrrp-v-link-e0=1": "vrrp_instance v{\ninterface e0\n}",
     "Where=vrrp-g-link-e1=1": GROUP + instance("track_interface { e1 weight 5 }"),
     "Where=vrrp-v-script-s=1": SCRIPT + instance("priority 255", "track_script { s weight 5 }"),
@@ -145,6 +150,41 @@ def test_a_script_gets_the_arguments_that_keepalived_passes() -> None:
     assert subprocess.check_output(argv, text=True, timeout=30) == "[a#b][c d][|][h i][j][k][$X][x.y][A]"
 
 
+@pytest.mark.parametrize(
+    ("settings", "passes"),
+    [
+        ("process NAME", True),
+        ("process NAME.", False),
+        ("process NAME\nquorum 2", True),
+        ("process NAME\nquorum 3", False),  # the third is a zombie
+        ("process NAME\nquorum_max 1", False),
+        ("process NAMEx\nquorum_max 0", True),
+        ("process NAME\nfull_command", False),
+        ("process ./NAME\nfull_command", True),
+        ("process ./NAME\nparam_match", False),
+        ("process ./NAME 60 10", True),
+        ("process ./NAME 60", False),
+        ("process ./NAME 60\nparam_match partial", True),
+        ("process ./NAME 60 1\nparam_match partial", False),
+        ("process ./NAME 60 1\nparam_match initial", True),
+    ],
+)
+def test_a_tracked_process_is_counted_as_by_keepalived(settings: str, *, passes: bool) -> None:
+    name = f"d+{os.getpid()}"
+    Path(name).symlink_to("/bin/sleep")
+    definition = f"vrrp_track_process p {{\n{settings.replace('NAME', name)}\n}}\n"
+    found = imported(definition + instance("track_process { p }"))
+    assert "\nWhere=vrrp-v-process-p=1\n" in found
+    argv = split_command(re.findall("HealthCheck=(.*)", found)[0], UnitName("a.service"), Host())
+    with contextlib.ExitStack() as stack:
+        for _ in range(3):
+            last = stack.enter_context(subprocess.Popen([f"./{name}", "60", "10"]))
+            stack.callback(last.kill)
+        last.kill()
+        os.waitid(os.P_PID, last.pid, os.WEXITED | os.WNOWAIT)
+        assert (subprocess.run(argv, check=False, timeout=30).returncode == 0) == passes
+
+
 def test_conditions_that_name_no_node_are_refused() -> None:
     with pytest.raises(ConfigError, match="2: @main: no condition names"):
         imported(instance("@main priority 3"))
@@ -171,6 +211,7 @@ BAD = {
     "5: 192.0.2.1 has another": instance() + "vrrp_instance w { virtual_ipaddress { 192.0.2.1/24 } }",
     "1: x is no vrrp_instance": GROUP.replace(" v ", " x ") + instance(),
     "1: vrrp_script s has no command": "vrrp_script s { }\n" + instance("track_script { s }"),
+    "1: vrrp_track_process p has no": "vrrp_track_process p { }\n" + instance("track_process { p }"),
     "41: includes or parameters are nested": "".join(f"$A{n}=$A{n + 1}\n" for n in range(40)) + "$A0",
     "1: the configuration is larger": "\n" * (5 << 20),
 }

@@ -23,16 +23,23 @@ _FALL_MAX: Final = 1000
 """The limit of HealthCheckThreshold= and HealthCheckRise=."""
 _DELAY_SEC_MAX: Final = 1000
 """keepalived's limit for preempt_delay."""
+_PROCESS_DELAY_SEC_MAX: Final = _FALL_MAX - 1
+_PROCESSES_MAX: Final = 65535
+"""keepalived's limit for the quorum of a tracked process."""
+_PROBE_TIMEOUT_SEC: Final = 10
+"""For links and processes, the default of health checks: a busy machine must not look like a failure."""
 _PROTOCOL: Final = re.compile(
     r"(virtual_)?router_id|advert_int|authentication|(vrrp_)?(version|skip_check_adv_addr)"
     r"|(vrrp_)?(unicast|mcast|check_unicast|lower_prio|higher_prio)_.*"
 )
+_DEFINITIONS: Final = {"script": "vrrp_script", "process": "vrrp_track_process"}
+"""KIND -> the keyword that defines what track_KIND names."""
 _HINTS: Final = {
     r"virtual_server.*|lvs_.*": "Synod balances no load, so keep this in keepalived",
     r"virtual_(routes|rules)": "run ip(8) in a unit that follows the address",
     r"static_.*": "move it to the network configuration",
     r"smtp_.*|notification_email.*|.*notify.*": "see synod-event@.service(8)",
-    r"(vrrp_)?track_(process|file|bfd)": "write it as a vrrp_script, and import again",
+    r"(vrrp_)?track_(file|bfd)": "write it as a vrrp_script, and import again",
     r"use_vmac.*|vmac_.*|use_ipvlan": "the address uses the MAC address of its current node",
     r"(vrrp_)?(garp|gna)_.*": "an address is announced four times within five seconds",
     r"enable_script_security": "make sure that only root can change the scripts",
@@ -45,7 +52,7 @@ Command = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Check:
-    """A tracked script or interface."""
+    """A tracked script, process or interface."""
 
     at: Statement
     command: Command
@@ -72,7 +79,7 @@ class Router:
     addresses: dict[str, str] = field(default_factory=dict)
     """ADDRESS-PREFIXLEN -> interface, or "" if none is named."""
     checks: dict[str, Check] = field(default_factory=dict)
-    """By "script-NAME" or "link-NAME"."""
+    """By "script-NAME", "process-NAME" or "link-NAME"."""
     on_start: list[Command] = field(default_factory=list)
     on_stop: list[Command] = field(default_factory=list)
 
@@ -85,8 +92,8 @@ def interpret(top: Statement, result: Result) -> list[Router]:
     machine = _Machine(top, result)
     groups = [machine.group(one, instances) for one in _by_name(top.take("vrrp_sync_group")).values()]
     routers = [*groups, *map(machine.instance, instances.values())]
-    for name, script in machine.unused.items():
-        result.dropped.append(script.remark(f"vrrp_script {name}: nothing tracks it"))
+    for one in machine.unused.values():
+        result.dropped.append(one.remark(f"{one.words[0]} {one.value()}: nothing tracks it"))
     machine.report_rest(top)
     return routers
 
@@ -97,8 +104,12 @@ class _Machine:
         top.block = [*top.take_entries("global_defs"), *top.block]
         self.user = one.words[1:3] if (one := top.take_last("script_user")) else []
         self.refresh_sec = _refresh_sec(top, "vrrp_garp_master_refresh", 0)
-        self.unused = _by_name(top.take("vrrp_script"))
-        self.scripts: dict[str, Check] = {}
+        self.unused = {
+            f"{kind}-{name}": one
+            for kind, keyword in _DEFINITIONS.items()
+            for name, one in _by_name(top.take(keyword)).items()
+        }
+        self.defined: dict[str, Check] = {}
 
     def report_rest(self, statement: Statement) -> None:
         """Report what is left in a block, without the arguments, which may be passwords."""
@@ -144,9 +155,7 @@ class _Machine:
         if is_master:
             self.dropped.append(one.remark("preempt_delay: keepalived ignores it with state MASTER"))
             return 0
-        if re.fullmatch(r"\d+\.\d+", one.value()):  # a fraction of a second is rounded up
-            one.words[1] = str(math.ceil(float(one.value()[:20])))
-        return one.number(0, _DELAY_SEC_MAX)
+        return _seconds(one, _DELAY_SEC_MAX)
 
     def group(self, at: Statement, instances: dict[str, Statement]) -> Router:
         """Merge the members of a sync group, and remove them from ``instances``."""
@@ -176,7 +185,8 @@ class _Machine:
                     what = f"{check.at.words[0]}: keepalived ignores a weighted script of a group's member"
                     self.dropped.append(check.at.remark(what, "track it in the vrrp_sync_group"))
                 else:
-                    self._add(router, name, check if keeps_weights else replace(check, weight=0))
+                    is_cleared = name.startswith("link-") and not keeps_weights
+                    self._add(router, name, replace(check, weight=0) if is_cleared else check)
         self._track(router)
         self._notify(router, "GROUP", 0)
         self.report_rest(at)
@@ -197,15 +207,17 @@ class _Machine:
     def _track(self, router: Router) -> None:
         for entry in router.at.take_entries("track_interface"):
             self._add(router, f"link-{entry.words[0]}", self._weigh(_link_check(entry, 0), entry, 1))
-        for entry in router.at.take_entries("track_script"):
-            if (name := entry.words[0]) in self.unused:
-                self.scripts[name] = self._script(self.unused.pop(name))
-            script = self.scripts.get(name)
-            if script is None or script.at.order > entry.order:
-                what = f"{name}: keepalived ignores it, because no vrrp_script of this name precedes it"
-                self.dropped.append(entry.remark(what))
-            else:
-                self._add(router, f"script-{name}", self._weigh(replace(script, at=entry), entry, 1))
+        for kind, keyword in _DEFINITIONS.items():
+            for entry in router.at.take_entries(f"track_{kind}"):
+                if (name := f"{kind}-{entry.words[0]}") in self.unused:
+                    read = self._script if kind == "script" else self._process
+                    self.defined[name] = read(self.unused.pop(name))
+                check = self.defined.get(name)
+                if check is None or check.at.order > entry.order:
+                    what = f"keepalived ignores it, because no {keyword} of this name precedes it"
+                    self.dropped.append(entry.remark(f"{entry.words[0]}: {what}"))
+                else:
+                    self._add(router, name, self._weigh(replace(check, at=entry), entry, 1))
 
     def _add(self, router: Router, name: str, check: Check) -> None:
         if router.priority == OWNER:  # its priority cannot change, so keepalived clears the weights
@@ -241,6 +253,29 @@ class _Machine:
         at.take("init_fail")  # every node is unfit until it has passed
         if one := at.take_last("weight"):
             check = self._weigh(check, one, 0)
+        self.report_rest(at)
+        return check
+
+    def _process(self, at: Statement) -> Check:
+        # Zombies do not count. keepalived is told of each change by the kernel; this check polls.
+        command: Command = ("pgrep", "--count", "--runstates=D,R,S,T,t", *_process_pattern(at))
+        least = one.number(1, _PROCESSES_MAX) if (one := at.take_last("quorum")) else 1
+        most = one.number(0, _PROCESSES_MAX) if (one := at.take_last("quorum_max")) else None
+        if (least, most) != (1, None):
+            test = f"[ $n -ge {0 if most == 0 else least} ]" + (
+                "" if most is None else f" && [ $n -le {most} ]"
+            )
+            command = ("sh", "-c", f"n=$({shlex.join(command)}); {test}")
+        both = _seconds(one, _PROCESS_DELAY_SEC_MAX) if (one := at.take_last("delay")) else 0
+        fall, rise = (
+            1 + (_seconds(one, _PROCESS_DELAY_SEC_MAX) if (one := at.take_last(keyword)) else both)
+            for keyword in ("terminate_delay", "fork_delay")
+        )
+        check = Check(at=at, command=command, timeout_sec=_PROBE_TIMEOUT_SEC, fall=fall, rise=rise)
+        if one := at.take_last("weight"):
+            check = self._weigh(check, one, 0)
+        what = f"vrrp_track_process {at.value()}: is checked once a second with pgrep(1)"
+        self.changed.append(at.remark(what, "install procps on all nodes"))
         self.report_rest(at)
         return check
 
@@ -281,6 +316,29 @@ class _Machine:
         return ("chroot", f"--userspec={':'.join(user)}", "/", *words)
 
 
+def _seconds(at: Statement, high: int) -> int:
+    """Return a statement's time span. A fraction of a second is rounded up."""
+    if re.fullmatch(r"\d+\.\d+", at.value()):
+        at.words[1] = str(math.ceil(float(at.value()[:20])))
+    return at.number(0, high)
+
+
+def _process_pattern(at: Statement) -> Command:
+    """Return the arguments with which pgrep(1) selects the processes of a vrrp_track_process."""
+    if not (process := at.take_last("process")):
+        raise at.error(f"vrrp_track_process {at.value()} has no process; add a line 'process'")
+    name, *parameters = process.value(), *process.words[2:]
+    pattern = re.sub(r"[][\\.*+?^$(){}|]", r"\\\g<0>", " ".join([name, *parameters]))
+    is_full, match = bool(at.take("full_command")), at.take_last("param_match")
+    if not (parameters or is_full or match):
+        return ("--exact", "--", pattern)
+    kind = " ".join(match.words[1:]) if match else "" if parameters else "partial"
+    ends = {"": "$", "partial": "( |$)", "initial": "" if parameters else "( |$)"}
+    if kind not in ends:
+        raise (match or at).error(f"param_match {kind}: write 'initial', 'partial' or nothing")
+    return ("--full", "--", f"^{pattern}{ends[kind]}")
+
+
 def _refresh_sec(at: Statement, keyword: str, default: int) -> int:
     return one.number(0, ANNOUNCE_SEC_MAX) if (one := at.take_last(keyword)) else default
 
@@ -300,9 +358,8 @@ def _interface(at: Statement, index: int) -> str:
 
 
 def _link_check(at: Statement, index: int) -> Check:
-    # A busy machine must not look like a lost link, so the timeout is the default of health checks.
     command = ("grep", "-qx", "1", f"/sys/class/net/{_interface(at, index)}/carrier")
-    return Check(at=at, command=command, timeout_sec=10)
+    return Check(at=at, command=command, timeout_sec=_PROBE_TIMEOUT_SEC)
 
 
 def _is_host(text: str) -> bool:
