@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from simtest.world import CheckedWorld
 from synod.base.errors import ConfigError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
@@ -49,6 +50,22 @@ def imported(text: str) -> str:
     FILE.write_text(text)
     found = translate({"a": FILE, "b": FILE})
     return "\n".join([*found.files.values(), *(f"{one.line}: {one.what}" for one in found.dropped)])
+
+
+def started() -> CheckedWorld:
+    """Import FILE for the nodes a and b, and start its instance in the simulator."""
+    assert run([*IMPORT, f"a={FILE}", f"b={FILE}", "--to", "."]) == 0
+    model, _ = read_directory(Path("etc/systemd/system"), [], [], [])
+    world = cluster(*(row.spec for row in model.state.rows.values() if row.spec), nodes="ab")
+    assert synodctl(world, "b", StartUnits(unit=UnitName("vrrp-v.target"), is_waiting=False)).status == 0
+    return world
+
+
+def let_pass(world: CheckedWorld, nodes: str) -> None:
+    """Let the checks pass only on these nodes, for five seconds."""
+    for name, machine in world.machines.items():
+        machine.failing_checks = {unit: None for unit in machine.specs if name not in nodes}
+    world.run(5 * SEC)
 
 
 def test_golden(capsys: pytest.CaptureFixture[str]) -> None:
@@ -131,16 +148,44 @@ def test_the_address_goes_where_keepalived_puts_it(tracked: str, extra: str, ste
     """a has the priority 110, and b 100. A step names the nodes that pass, and the holder after 5 s."""
     scripts = SCRIPT + SCRIPT.replace(" s ", " t ")
     FILE.write_text(scripts + instance(f"track_script {{\n{tracked}\n}}", "@a priority 110", extra))
-    assert run([*IMPORT, f"a={FILE}", f"b={FILE}", "--to", "."]) == 0
-    model, _ = read_directory(Path("etc/systemd/system"), [], [], [])
-    specs = [row.spec for row in model.state.rows.values() if row.spec]
-    world = cluster(*specs, nodes="ab")
-    assert synodctl(world, "b", StartUnits(unit=UnitName("vrrp-v.target"), is_waiting=False)).status == 0
+    world = started()
     for passing, _, holder in (step.partition(":") for step in steps.split()):
-        for name, machine in world.machines.items():
-            machine.failing_checks = {one.unit: None for one in specs if name not in passing}
-        world.run(5 * SEC)
+        let_pass(world, passing)
         assert where(world, "synod-address@192.0.2.1-32") == holder, passing
+
+
+NOTIFY = ("track_script { s }", *(f"notify_{one} /bin/{one}" for one in ("master", "backup", "fault")))
+
+
+def test_a_move_does_not_wait_for_the_scripts_of_another_state() -> None:
+    FILE.write_text(SCRIPT + instance(*NOTIFY))
+    files = {Path(path).name: text for path, text in translate({"a": FILE, "b": FILE}).files.items()}
+    assert {name: found for name, text in files.items() if (found := re.findall("=-/bin/(.*)", text))} == {
+        "vrrp-v-notify.service": ["master"],
+        "vrrp-v-backup.service": ["backup"],
+        "vrrp-v-fault.service": ["fault"],
+    }
+    assert "systemctl --no-block start vrrp-v-backup.service" in files["vrrp-v-notify.service"]
+
+
+@pytest.mark.parametrize(
+    "keyword", ["notify", "notify_master", "notify_backup", "notify_fault", "notify_stop"]
+)
+def test_systemd_accepts_the_services_of_a_single_script(keyword: str) -> None:
+    FILE.write_text(SCRIPT + instance("track_script { s }", f"{keyword} /bin/true"))
+    assert run([*IMPORT, str(FILE), "--to", ".", "--no-simulation"]) == 0
+    services = Path("etc/systemd/system").glob("*.service")
+    subprocess.run(["systemd-analyze", "verify", "--man=no", *services], check=True, timeout=60)
+
+
+@pytest.mark.slow
+def test_the_unit_that_tells_a_backup_runs_on_each_node_that_is_fit() -> None:
+    """A replica that is not told remains a primary, and loses the other's writes at the next failover."""
+    FILE.write_text(SCRIPT + instance(*NOTIFY, "nopreempt", "@a priority 110"))
+    world = started()
+    for passing in ("ab", "b", "ab", "", "a"):
+        let_pass(world, passing)
+        assert where(world, "vrrp-v-standby") == passing
 
 
 def test_a_script_gets_the_arguments_that_keepalived_passes() -> None:

@@ -45,6 +45,11 @@ def wait_for_address(cluster: Cluster, node: str) -> None:
     cluster.wait(lambda: cluster.active(last) == holders() == [node], f"{node} has the address", poll=0.3)
 
 
+def wait_for_state(cluster: Cluster, node: str, words: str) -> None:
+    last = ("tail", "-n1", "/run/vrrp/states")
+    cluster.wait(lambda: cluster.run(node, *last).stdout == f"INSTANCE front {words}\n", f"{node}: {words}")
+
+
 def test_the_address_moves_when_a_tracked_script_fails(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(CONFIGURATION)
     found = translate(dict.fromkeys(NODES, tmp_path / "keepalived.conf"))
@@ -59,19 +64,22 @@ def test_the_address_moves_when_a_tracked_script_fails(cluster: Cluster, tmp_pat
             cluster.ok("node1", "synodctl", "verify", *(f"/{path}" for path in found.files))
             cluster.ok("node1", "sh", "-ec", "\n".join(found.commands))
             wait_for_address(cluster, "node2")
+            wait_for_state(cluster, "node2", "MASTER 102")
+            wait_for_state(cluster, "node3", "BACKUP 101")
             cluster.ok("node3", "touch", "/run/vrrp/100% $hard")
-            result = ("synodctl", "get-attribute", "node3", "vrrp-front-script-hard")
-            cluster.wait(lambda: cluster.run("node1", *result).stdout.strip() == "0", "the standby is unfit")
+            wait_for_state(cluster, "node3", "FAULT 101")
             cluster.ok("node2", "touch", "/run/vrrp/100% $hard")
             wait_for_address(cluster, "node1")
-            states = cluster.ok("node2", "cat", "/run/vrrp/states").splitlines()
-            assert states == ["INSTANCE front MASTER 102", "INSTANCE front BACKUP 102"]
-            cluster.ok("node3", "test", "!", "-e", "/run/vrrp/states")
+            wait_for_state(cluster, "node2", "FAULT 102")
+            cluster.ok("node3", "rm", "/run/vrrp/100% $hard")
+            wait_for_state(cluster, "node3", "BACKUP 101")
 
             cluster.ok("node2", "rm", "/run/vrrp/100% $hard")
             wait_for_address(cluster, "node2")
             cluster.ok("node2", "touch", "/run/vrrp/soft")
-            wait_for_address(cluster, "node1")
+            wait_for_address(cluster, "node3")
+            wait_for_state(cluster, "node3", "MASTER 101")
+            wait_for_state(cluster, "node2", "BACKUP 102")
             cluster.stop(TARGET)
             assert cluster.active(address) == []
         finally:

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Merges the routers of all machines, and writes each as a group of units; see synod-from-keepalived(7).
 
-A group is a target that has the placement and the addresses, and a service for the notify scripts. Each
-tracked script or interface is a check of the nodes. The target tests it in Where=, or with a weight in
-Prefer=.
+A group is a target that has the placement and the addresses, and a service for each state that has notify
+scripts. Each tracked script, process or interface is a check of the nodes. The target tests it in Where=, or
+with a weight in Prefer=.
 """
 
 import re
@@ -17,7 +17,7 @@ from typing import Final
 from synod.config.secrets import has_password
 from synod.config.terms import parse_command
 from synod.importers.keepalived.forecast import Election, Translation
-from synod.importers.keepalived.routers import Check, Command, Router, interpret
+from synod.importers.keepalived.routers import Check, Command, Router, State, interpret
 from synod.importers.keepalived.syntax import read
 from synod.importers.result import Result
 from synod.model.attributes import FAILED, PASSED, is_attribute_name
@@ -28,6 +28,8 @@ _OVERLAP: Final = "AllowOverlap=yes"
 """As in VRRP, a node takes over when it hears no other, without a quorum or a proof."""
 _NO_PROBE: Final = "Environment=SYNOD_PROBE_MSEC=0"
 """A holder that a packet filter has cut off keeps its address, and still answers ARP requests for it."""
+_ENTER: Final = "systemctl --no-block start"
+"""keepalived does not wait for a script. Some scripts wait for the new master, so a move must not wait."""
 _SERVICE: Final = ("[Service]", "Type=oneshot", "RemainAfterExit=yes")
 
 
@@ -70,6 +72,8 @@ class _Group:
         self.first = next(iter(self.routers.values()))
         self.name = f"vrrp-{_plain(self.first.at.value())}"
         self.target = f"{self.name}.target"
+        self.required: dict[str, str] = {}
+        """Each Where= line of the target -> a shell command that succeeds if the node meets it now."""
 
     def write(self) -> None:
         checks: dict[str, dict[str, Check]] = {}
@@ -139,14 +143,21 @@ class _Group:
         except ValueError as error:
             raise first.at.error(f"{first.at.words[0]}: {error}") from None
         attribute = _shortened(f"{self.name}-{_plain(name)}")
-        lines = [*self._head(f"Check {_plain(name)} of"), "[X-Synod]", "Instances=all"]
+        terms = {node: _term(attribute, one) for node, one in checks.items()}
+        is_common = len(terms) == len(self.routers) and len(set(terms.values())) == 1
+        local = []
+        if is_common and not first.weight:
+            test = shlex.join(("timeout", str(first.timeout_sec), *command))
+            self.required[_term(attribute, first)] = f"! {test}" if first.is_reversed else test
+            if self._has(State.FAULT):  # for a node that is unfit from its boot on
+                local = [f"{key}={self._unit(State.FAULT)}" for key in ("Wants", "Before")]
+        lines = [*self._head(f"Check {_plain(name)} of", *local), "[X-Synod]", "Instances=all"]
         lines += [] if "" in checks else [f"Nodes={' '.join(checks)}"]
         self._file(
             f"{attribute}.target",
             [*lines, f"NodeCheck={attribute}", f"HealthCheck={health}", *_timing(first)],
         )
-        terms = {node: _term(attribute, one) for node, one in checks.items()}
-        if len(terms) == len(self.routers) and len(set(terms.values())) == 1:
+        if is_common:
             return [f"Wants={attribute}.target", _term(attribute, first)]
         return [f"Wants={attribute}.target", *(_term(attribute, one, node) for node, one in checks.items())]
 
@@ -166,22 +177,53 @@ class _Group:
         return line
 
     def _notify(self) -> list[str]:
-        """Write the unit of the notify scripts, if there are any, and return the target's lines for it."""
-        routers = self.routers.values()
-        scripts = {"Start": [one.on_start for one in routers], "Stop": [one.on_stop for one in routers]}
-        lines = [  # keepalived ignores the exit status
+        """Write the units of the notify scripts, if any, and return the target's lines for them."""
+        if not any(map(self._has, State)):
+            return []
+        master, standby = f"{self.name}-notify.service", f"{self.name}-standby.service"
+        conditions = {}
+        if self._has(State.BACKUP):
+            conditions[State.BACKUP] = f"! systemctl is-active {master} | grep -qxE 'active|activating'"
+        if self._has(State.FAULT) and self.required:
+            conditions[State.FAULT] = f"! {{ {' && '.join(self.required.values())}; }}"
+        units = {state: self._unit(state) for state in conditions}
+        backup, fault = units.get(State.BACKUP), units.get(State.FAULT)
+        for state, condition in conditions.items():
+            # A script may start a daemon, which has to outlive it.
+            lines = ["[Service]", "Type=oneshot", "KillMode=process", f"ExecCondition={_shell(condition)}"]
+            lines += [*_end(backup if state is State.FAULT else None), *self._exec("Start", state)]
+            self._file(units[state], [*self._head(f"{state} Scripts of"), *lines])
+        lines = [*_end(backup, fault), *self._exec("Start", State.MASTER), *self._exec("Stop", State.STOP)]
+        if backup and fault:
+            enter = f"systemctl -q is-active {standby} && {_ENTER} {backup}"
+            lines.append(f"ExecStopPost=-{_shell(enter)}")
+        elif backup:
+            lines.append(f"ExecStopPost=-{_ENTER} {backup}")
+        follows = [f"{key}={self.target}" for key in ("Requires", "After", "ColocateWith")]
+        lines += ["", "[X-Synod]", _OVERLAP, *follows]
+        self._file(master, [*self._head("Notify Scripts of"), *_SERVICE, *lines])
+        if not units:
+            return [f"Wants={master}", f"Before={master}"]
+        lines = [*_end(fault), f"ExecStart=-{_ENTER} {backup}"] if backup else []
+        lines += [f"ExecStop=-{_ENTER} {fault}"] if fault else []
+        lines += ["", "[X-Synod]", "Instances=all"]
+        lines += [] if "" in self.routers else [f"Nodes={' '.join(self.routers)}"]
+        self._file(standby, [*self._head("Fit Node of"), *_SERVICE, *lines, *self.required])
+        return [f"Wants={master} {standby}", f"Before={master} {standby}"]
+
+    def _has(self, state: State) -> bool:
+        return any(one.scripts[state] for one in self.routers.values())
+
+    def _unit(self, state: State) -> str:
+        return f"{self.name}-{state.lower()}.service"
+
+    def _exec(self, step: str, state: State) -> list[str]:
+        """Return the lines that run the scripts of a state. keepalived ignores their exit status."""
+        lists = [one.scripts[state] for one in self.routers.values()]
+        return [
             f"Exec{step}=-{_exec_line(self._select(dict(zip(self.routers, commands, strict=True))))}"
-            for step, lists in scripts.items()
             for commands in zip_longest(*lists, fillvalue=("true",))
         ]
-        if not lines:
-            return []
-        unit = f"{self.name}-notify.service"
-        follows = [f"{key}={self.target}" for key in ("Requires", "After", "ColocateWith")]
-        self._file(
-            unit, [*self._head("Notify Scripts of"), *_SERVICE, *lines, "", "[X-Synod]", _OVERLAP, *follows]
-        )
-        return [f"Wants={unit}", f"Before={unit}"]
 
     def _select(self, commands: dict[str, Command]) -> Command:
         """Return a command that runs each node's own command, because all nodes get the same files."""
@@ -190,9 +232,9 @@ class _Group:
         cases = " ".join(f"{node}) exec {shlex.join(one)};;" for node, one in commands.items())
         return ("sh", "-c", f"case $(hostname -s) in {cases} *) echo unknown host name; exit 1;; esac")
 
-    def _head(self, title: str) -> list[str]:
+    def _head(self, title: str, *more: str) -> list[str]:
         description = f"Description={title} {self.name.removeprefix('vrrp-')}"
-        return ["[Unit]", description, "Documentation=man:synod-from-keepalived(7)", ""]
+        return ["[Unit]", description, "Documentation=man:synod-from-keepalived(7)", *more, ""]
 
     def _file(self, name: str, lines: list[str]) -> None:
         if (path := f"etc/systemd/system/{name}") in self.result.files:
@@ -234,6 +276,15 @@ def _term(attribute: str, check: Check, node: str = "") -> str:
         score = -check.weight if check.is_reversed else check.weight
         return f"Prefer={provided}{attribute}{'=' if check.weight > 0 else '!='}{PASSED}:{score}"
     return f"Prefer={provided}{attribute}!={wanted}:-INFINITY" if node else f"Where={attribute}={wanted}"
+
+
+def _end(*units: str | None) -> list[str]:
+    """Return the line that ends the scripts of the previous state, which would undo those of the new one."""
+    return [f"ExecStart=-systemctl stop {' '.join(filter(None, units))}"] if any(units) else []
+
+
+def _shell(script: str) -> str:
+    return _exec_line(("sh", "-c", script))
 
 
 def _exec_line(command: Command) -> str:

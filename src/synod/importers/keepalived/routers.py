@@ -6,6 +6,7 @@ import math
 import re
 import shlex
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from typing import Final
 
 from synod.early.address.settings import ANNOUNCE_SEC_MAX
@@ -45,9 +46,19 @@ _HINTS: Final = {
     r"enable_script_security": "make sure that only root can change the scripts",
     r"no_accept|vrrp_strict|strict_mode": "the node accepts packets for the address, so check the firewall",
 }
+_FAULT_HINT: Final = "a master enters BACKUP if it loses its link, or fails a check without a quorum"
 
 Command = tuple[str, ...]
 """A program and its arguments."""
+
+
+class State(StrEnum):
+    """The states of a router, as its notify scripts name them."""
+
+    MASTER = "MASTER"
+    BACKUP = "BACKUP"
+    FAULT = "FAULT"
+    STOP = "STOP"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,8 +91,8 @@ class Router:
     """ADDRESS-PREFIXLEN -> interface, or "" if none is named."""
     checks: dict[str, Check] = field(default_factory=dict)
     """By "script-NAME", "process-NAME" or "link-NAME"."""
-    on_start: list[Command] = field(default_factory=list)
-    on_stop: list[Command] = field(default_factory=list)
+    scripts: dict[State, list[Command]] = field(default_factory=lambda: {one: [] for one in State})
+    """What runs when the machine enters a state."""
 
 
 def interpret(top: Statement, result: Result) -> list[Router]:
@@ -177,8 +188,8 @@ class _Machine:
             router.preempt_delay_sec = max(router.preempt_delay_sec, member.preempt_delay_sec)
             router.refresh_sec = min(filter(None, (router.refresh_sec, member.refresh_sec)), default=0)
             router.addresses |= member.addresses
-            router.on_start += member.on_start
-            router.on_stop += member.on_stop
+            for state in State:
+                router.scripts[state] += member.scripts[state]
             for name, check in member.checks.items():
                 if check.weight and not keeps_weights and name.startswith("script-"):
                     # findings/keepalived-sync-group-ignores-weighted-script.sh
@@ -281,20 +292,25 @@ class _Machine:
 
     def _notify(self, router: Router, kind: str, priority: int) -> None:
         at = router.at
-        if one := at.take_last("notify_master"):
-            router.on_start.append(self._command(one, one.words[2:4]))
-        # A unit is not told why it stops. The scripts that are not taken here are reported as dropped.
-        one = at.take_last("notify_backup") or at.take_last("notify_fault") or at.take_last("notify_stop")
-        if one:
-            router.on_stop.append(self._command(one, one.words[2:4]))
-            what = f"{one.words[0]}: runs whenever the node gives up {at.value()}, and only then"
-            self.changed.append(one.remark(what, "it does not run at boot"))
-        if one := at.take_last("notify"):
-            command = (*self._command(one, one.words[2:4]), kind, at.value())
-            router.on_start.append((*command, "MASTER", str(priority)))
-            router.on_stop.append((*command, "BACKUP", str(priority)))
-            what = f"notify: gets BACKUP whenever the node gives up {at.value()}, and never FAULT or STOP"
-            self.changed.append(one.remark(what, "it does not run at boot"))
+        named = {state: one for state in State if (one := at.take_last(f"notify_{state.lower()}"))}
+        commands = {state: self._command(one, one.words[2:4]) for state, one in named.items()}
+        general = at.take_last("notify")
+        command = self._command(general, general.words[2:4]) if general else ()
+        for state in (State.MASTER, State.BACKUP, State.FAULT):
+            router.scripts[state] += [commands[state]] if state in commands else []
+            router.scripts[state] += [(*command, kind, at.value(), state, str(priority))] if command else []
+        if general:
+            self.changed.append(general.remark("notify: never gets STOP", _FAULT_HINT))
+        # A unit is not told why it stops. Without notify_backup, another script has to undo notify_master.
+        undo = next((state for state in (State.BACKUP, State.FAULT, State.STOP) if state in named), None)
+        if undo and undo is not State.BACKUP:
+            router.scripts[State.STOP].append(commands[undo])
+            what = f"{named[undo].words[0]}: runs whenever the node gives up {at.value()}"
+            self.changed.append(named[undo].remark(what))
+        elif one := named.get(State.FAULT):
+            self.changed.append(one.remark("notify_fault: runs only for a failed check", _FAULT_HINT))
+        if (one := named.get(State.STOP)) and undo is not State.STOP:
+            self.dropped.append(one.remark("notify_stop: not translated", "see synod-event@.service(8)"))
 
     def _command(self, at: Statement, user: list[str]) -> Command:
         words = split_script(at)
