@@ -12,7 +12,7 @@ from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from tests.scenarios.helpers import MSEC, SEC, cluster, on, row, synodctl, systemctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, on, row, spec, synodctl, systemctl, u, where
 
 ENDS = pytest.mark.parametrize("end", ["stop", "crash"])
 
@@ -93,3 +93,21 @@ def test_a_node_that_is_shut_down_reports_that_its_instance_is_down() -> None:
     world["b"].shut_down(is_reboot=False)
     world.run(5 * SEC)
     assert (systemctl(world, "c", "start", "web").status, where(world, "web")) == (0, "c")
+
+
+def returned(seed: int) -> CheckedWorld:
+    """Cut off e with an instance of db, until it is fenced. Its web then starts while it catches up."""
+    db = on("db", "d", "e", instances=2)
+    world = cluster(db, spec("web", instances=None, requires="db", after="db"), nodes="abcde", seed=seed)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.run(3 * SEC)
+    world.network.isolate(lambda name: name == "e", tuple(world.machines))
+    world.run(15 * SEC)
+    world.network.heal_all()
+    return world
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_start_is_repeated_if_the_node_learns_at_its_gate_that_it_was_fenced(seed: int) -> None:
+    world = returned(seed)
+    becomes(world, lambda: where(world, "web") == "abcde", "web runs on all nodes")

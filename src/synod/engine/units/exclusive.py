@@ -674,7 +674,9 @@ class ExclusiveController:
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed a gate without being observed yet."""
-        for unit in list(self._view.open_gates):
+        for unit, epoch in list(self._view.open_gates.items()):
+            if epoch == EPOCH_NONE:
+                self._per_node.note_closing(unit)
             self._gates.close(unit)
         return bool(self._view.jobs.stale)
 

@@ -228,6 +228,10 @@ class PerNodeController:
         if is_over and not seen.was_skipped:
             self._late_starts[unit] = None  # the next start job may exist and not be observed yet
 
+    def note_closing(self, unit: UnitName) -> None:
+        """Record that another component closes an instance's gate, which a start job may have asked for."""
+        self._follow_start(unit, self._view.observed(unit), is_closing=True)
+
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
         """Make a start pending if PID 1 skipped it because its gate closed again.
 
