@@ -225,7 +225,17 @@ class OrderChecker(Checker):
         node = machine.agent.node if machine.agent is not None else None
         is_cut_off = node is None or not node.log_core.quorate or not node.view.is_current
         is_just_back = self._alone.get(machine.name, -STILL_USEC) + STILL_USEC > self._clock.now
-        return is_cut_off or is_just_back or max(ends) + NEWS_USEC > self._clock.now
+        if is_cut_off or is_just_back or max(ends) + NEWS_USEC > self._clock.now:
+            return True
+        # Only a leader can declare a node lost, and a new one first gives it a whole timeout.
+        is_early = self._alone.get(machine.name, -NEWS_USEC) + NEWS_USEC > self._clock.now
+        rows = node.state.nodes if node is not None and is_early else {}
+        return any(
+            row.state is NodeState.ONLINE
+            and (name, provider) in self._lost
+            and not self._machines[name].is_on
+            for name, row in rows.items()
+        )
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Check the dependents of a unit that a job stops."""
