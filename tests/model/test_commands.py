@@ -178,7 +178,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
      "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
     (NoteJobs(node=A, unit=DB, note=JobNote(timeout_usec=7, is_working=True, refusal="r", check_error="e")),
-     "94ccb7a161aa64622e736572766963659707c3a172a16500a0c2"),
+     "94ccb7a161aa64622e736572766963659807c3a172a16500a0c2c2"),
     (SetAttribute(node=A, name="n", value="v", boot="b1", is_by_program=True), "9614a161a16ea176a26231c3"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CountFailures(unit=DB, node=A, count=3, reason="r"), "95ccb4aa64622e73657276696365a16103a172"),

@@ -63,6 +63,21 @@ def test_an_exclusive_unit_and_its_address_follow_a_check(cluster: Cluster) -> N
             cluster.everywhere("rm", "-f", "/run/primary", "/tmp/other.service")
 
 
+def test_a_copy_of_the_address_on_another_node_is_a_warning(cluster: Cluster) -> None:
+    def health() -> str:
+        return cluster.run("node3", "synodctl", "is-healthy").stdout
+
+    copy = ("10.77.0.144/24", "dev", "eth0")
+    with cluster.units({"gate.service": f"{SERVICE}Prefer=node2:1\nAddress={copy[0]}\n"}):
+        cluster.ok("node1", "synodctl", "start", "--wait", "gate.service")
+        cluster.ok("node1", "ip", "address", "add", *copy)
+        try:
+            cluster.wait(lambda: "node1 has the address too" in health(), "a warning")
+        finally:
+            cluster.ok("node1", "ip", "address", "del", *copy)
+        cluster.wait(lambda: "has the address too" not in health(), "the warning has ended")
+
+
 def test_a_running_unit_gains_and_loses_an_address(cluster: Cluster) -> None:
     plain = SERVICE + "Nodes=node2\n"
     with cluster.units({"shop.service": plain}):

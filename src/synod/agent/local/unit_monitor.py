@@ -117,7 +117,7 @@ class UnitMonitor:
         self.jobs = JobRunner(self.manager, feed)
         self._health_checks = HealthChecks(self.manager)
         self.disks = DiskService(self.manager, feed)
-        self._address_interfaces = AddressInterfaces()
+        self._address_interfaces = AddressInterfaces(feed)
         self._device_waits = DeviceWaits(self.manager)
         self._generated = generated
         self._gate_files = gate_files

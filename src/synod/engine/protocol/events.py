@@ -206,6 +206,13 @@ class TimeoutRead:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StrayAddresses:
+    """All units whose address another program has added to this node. It replaces the previous list."""
+
+    units: tuple[UnitName, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class GateQueued:
     """PID 1 queued a job for a unit's gate. It is most likely a start job, but the signal has no type."""
 
@@ -478,6 +485,7 @@ Event = (
     | UnfencingChecked
     | MembershipRefused
     | Batch
+    | StrayAddresses
 )
 
 

@@ -203,14 +203,16 @@ def _confirmations(node: Node, row: Row) -> list[str]:
     ]
 
 
-def _noted(node: Node, row: Row) -> list[str]:
-    """List the problems that the online nodes have noted about their active instances."""
+def _noted(node: Node, row: Row, states: States) -> list[str]:
+    """List the problems that the online nodes have noted about a unit that runs."""
     found = []
     for name, note in sorted(row.job_notes.items()):
         if node.state.nodes[name].state is not NodeState.ONLINE:
             continue
         if note.is_frozen:
             found.append(f"it is frozen on {name}; to continue it, run there: systemctl thaw {row.unit}")
+        if note.is_stray and "active" in states.values():  # else it may be waiting for its migration
+            found.append(f"{name} has the address too, from another program; remove it there")
         if note.check_error:
             found.append(f"it is not checked on {name}: {note.check_error}")
         if note.check_failure:
@@ -232,7 +234,7 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
         found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
-    found += _noted(node, row)
+    found += _noted(node, row, states)
     if row.spec is not None and not node.view.shared_tickets_of(row.unit):  # else other sites have nodes too
         unknown = unknown_nodes(row.spec, node.state.nodes).items()
         found += [f"its annotation names {name}, which is not a member ({hint})" for name, hint in unknown]

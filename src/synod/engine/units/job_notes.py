@@ -8,7 +8,7 @@ succeeds, when the job is no longer needed, or with ``synodctl reset-failed``.
 from collections.abc import Iterable
 from dataclasses import replace
 from itertools import chain, islice
-from typing import Final
+from typing import Any, Final
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
@@ -57,6 +57,7 @@ class JobNotes:
         """What the monitor or a stub has last told this agent. For other units, the log's note stays."""
         self._check_failures: dict[UnitName, tuple[Usec, str]] = {}
         """For each check that fails without a reaction: when it counts as passed, and the reason."""
+        self._strays: dict[UnitName, None] = {}
         self._proposed: dict[UnitName, None] = {}
 
     @property
@@ -108,6 +109,11 @@ class JobNotes:
         self._check_failures[spec.unit] = Usec(self._view.now + silence), reason
         self._view.outbox.enqueue([spec.unit])
 
+    def note_strays(self, units: Iterable[UnitName]) -> None:
+        """Record all addresses that another program has added to this node."""
+        before, self._strays = self._strays, dict.fromkeys(units)
+        self._view.outbox.enqueue([*before, *self._strays])
+
     def reset(self, units: Iterable[UnitName]) -> None:
         """Forget the refusals of these units, or of all if none is given."""
         for unit in list(units) or list(self._refusals):
@@ -150,16 +156,15 @@ class JobNotes:
         else:
             check_error = self._check_errors.get(unit, logged.check_error)
         _, failure = self._check_failures.get(unit, (None, ""))
-        revision = self._per_node.stopped_revision(unit)
-        found = (check_error, failure, revision, seen.is_frozen)
-        if (note.check_error, note.check_failure, note.stopped_revision, note.is_frozen) != found:
-            note = replace(
-                note,
-                check_error=check_error,
-                check_failure=failure,
-                stopped_revision=revision,
-                is_frozen=seen.is_frozen,
-            )
+        found: dict[str, Any] = {
+            "check_error": check_error,
+            "check_failure": failure,
+            "stopped_revision": self._per_node.stopped_revision(unit),
+            "is_frozen": seen.is_frozen,
+            "is_stray": unit in self._strays and seen.is_down,
+        }
+        if any(getattr(note, name) != value for name, value in found.items()):  # replace() is slow
+            note = replace(note, **found)
         if note != logged and unit not in self._proposed and view.me in view.row(unit).reports:
             self._propose(NoteJobs(node=view.me, unit=unit, note=note))
 
