@@ -101,9 +101,10 @@ def test_it_leaves_an_instance_that_does_not_start() -> None:
     rests(world, "c", "c")
 
 
-def test_both_return_when_the_instances_start_again() -> None:
+@pytest.mark.parametrize("start_usec", [SEC // 50, 2 * SEC])
+def test_both_return_when_the_instances_start_again(start_usec: int) -> None:
     world = formed(nodes="b")
-    behave(world, "proxy", failures=3)
+    behave(world, "proxy", failures=3, start_usec=start_usec)
     synodctl(world, "a", StartUnits(unit=u("proxy"), is_waiting=False))
     rests(world, "b", "b")
 

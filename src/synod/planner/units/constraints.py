@@ -167,7 +167,7 @@ def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Place
             yield Reason(
                 -INFINITY, f"ColocateWith={other}, which is not {'up' if is_per_node else 'placed'} there"
             )
-        elif _is_up_elsewhere(state, other, node, placed):
+        elif is_up_elsewhere(state, other, node, placed):
             yield Reason(1 - INFINITY, f"ColocateWith={other}, which is up elsewhere and not yet there")
         elif row is not None and node in row.waiting_on and node in row.fail_counts:
             yield Reason(1 - INFINITY, f"ColocateWith={other}, which has failed there")
@@ -216,8 +216,11 @@ def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -
 
 
 def keeps_failing(row: Row, node: NodeName) -> bool:
-    """Whether one of several instances is being restarted beyond FailureLimit=, and may never end."""
-    if row.spec is None or row.spec.instances == 1:
+    """Whether one of several instances is being restarted beyond FailureLimit=, and may never end.
+
+    An attempt that needs its follower does not count, because it could not succeed without that.
+    """
+    if row.spec is None or row.spec.instances == 1 or node in row.waiting_on:
         return False
     return row.is_given_up_on(node) and row.observed.get(node) in (AUTO_RESTART, "activating")
 
@@ -242,7 +245,7 @@ def is_heard(other: Row, row: Row) -> bool:
     return other.spec is None or other.spec.has_influence or not row.has_been_up
 
 
-def _is_up_elsewhere(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -> bool:
+def is_up_elsewhere(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -> bool:
     """Whether a unit of several instances is up, but not yet on this node."""
     row = state.rows.get(unit)
     if row is None or row.spec is None or row.spec.instances == 1 or row.observed.get(node) in UP_STATES:
