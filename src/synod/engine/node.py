@@ -368,8 +368,8 @@ class Node:
                 components.disks.handle(event, is_quorate=self.log_core.quorate)
             case events.TimeoutRead():
                 components.job_notes.timeout_read(event)
-            case events.StrayAddresses(units=units):
-                components.job_notes.note_strays(units)
+            case events.ForeignAddresses(units=units):
+                components.job_notes.note_foreign(units)
             case events.TimerRead():
                 components.missed_runs.handle(event)
             case events.WatchdogChecked():

@@ -85,6 +85,9 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             components.job_notes.note_check_error(request.unit, request.error)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case NodeChecked():
+            # A node that has failed the check before a restart, such as a standby, may do so afterwards.
+            is_worse = components.node_checks.has_passed(request.unit) and not request.has_passed
+            components.remote_jobs.health_waits.checked(request.unit, "NodeCheck=" if is_worse else None)
             components.node_checks.handle(request)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case MountBusy():

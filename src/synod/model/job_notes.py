@@ -31,7 +31,7 @@ class JobNote:
     """Why the check of the active unit fails, while the cluster must leave the unit as it is."""
     is_frozen: bool = False
     """Whether ``systemctl freeze`` has suspended the active unit."""
-    is_stray: bool = False
+    is_foreign: bool = False
     """For an address whose unit is down: whether another program has added it to the node."""
 
 

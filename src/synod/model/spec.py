@@ -26,6 +26,7 @@ from synod.model.attributes import (
     is_built_in,
 )
 from synod.model.placement import Affinity, Share, Spread, Use
+from synod.model.unit_state import is_address
 
 DEPENDENCY_TIMEOUT_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
 FAILURE_EXPIRE_DEFAULT: Final = Usec(600 * USEC_PER_SEC)
@@ -238,6 +239,13 @@ class UnitSpec:
     def staying_score(self) -> int:
         """The points for a running unit's own node. The default stickiness only breaks a tie, so it is 0."""
         return 0 if self.stickiness == STICKINESS_DEFAULT else self.stickiness
+
+    def is_address_of(self, unit: UnitName) -> bool:
+        """Whether this is an address that serves the instance of a unit on its node, and stops with it.
+
+        An address has no state, so it does not wait for that instance to return while another is up.
+        """
+        return is_address(self.unit) and unit in self.binds_to and unit in self.colocate_with
 
     @property
     def has_checks_on(self) -> bool:

@@ -14,6 +14,7 @@ from synod.engine.protocol.requests import (
     MoveTo,
     NodeChecked,
     PauseAll,
+    RestartUnits,
     StartUnits,
     StopUnits,
 )
@@ -153,6 +154,47 @@ def test_the_addresses_of_a_per_node_unit_go_where_it_is_healthy(tmp_path: Path,
     expect(world, "", "", SEC)
     assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False)).status == 0
     becomes(world, lambda: where(world, V4) in ("a", "c"), "the address is back")
+
+
+@both_kinds
+@pytest.mark.parametrize("is_rolling", [True, False])
+def test_the_addresses_do_not_wait_for_a_restart(tmp_path: Path, keys: str, is_rolling: bool) -> None:
+    world = started(tmp_path, keys, "Instances=all")
+    expect(world, "abc", "b")
+    behave(world, "web", start_usec=6 * SEC)
+    if is_rolling:
+        call = world.synodctl("a", RestartUnits(unit=u("web"), is_rolling=True))
+    else:
+        call = world.systemctl("b", "restart", u("web"))
+    unserved = 0
+    while call.status is None:
+        world.run(SEC // 10)
+        unserved += not where(world, V4)
+    assert (call.status, unserved < 10) == (0, True)
+    expect(world, "abc", "c")
+
+
+@both_kinds
+def test_the_addresses_wait_for_a_slow_first_start_on_the_best_node(tmp_path: Path, keys: str) -> None:
+    world = installed(tmp_path, keys, "Instances=all")
+    behave(world, "web", start_usec=SEC)
+    behave(world, "web", "b", start_usec=2 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    expect(world, "abc", "b")
+
+
+@both_kinds
+@pytest.mark.parametrize("nodes", ["abc", "b"])
+def test_the_addresses_leave_a_sick_instance_that_restarts_at_once(
+    tmp_path: Path, keys: str, nodes: str
+) -> None:
+    world = started(tmp_path, keys, "Instances=all", "HealthCheck=true", f"Nodes={' '.join(nodes)}")
+    expect(world, nodes, "b")
+    behave(world, "web", start_usec=1000, stop_usec=1000)
+    world.run(15 * SEC)
+    synodctl(world, "b", HealthCheckFailed(unit=u("web"), reason="exit status 7"))
+    world.run(2 * SEC)
+    expect(world, nodes, nodes[-1], 1)
 
 
 @both_kinds
@@ -302,6 +344,16 @@ def test_a_plan_shows_that_an_address_starts_or_stops(tmp_path: Path, keys: str)
         annotations = {u(V4): UnitSpec(unit=u(V4))} | later["a"].specs
         outcomes = roll_out(decode_state(encode_state(state(now))), annotations, NodeName("a"))
         assert {one.unit: one.action for one in outcomes if one.action != "nothing"} == {u(V4): action}
+
+
+def test_a_plan_does_not_say_that_a_checked_unit_or_its_address_would_not_run(tmp_path: Path) -> None:
+    world = running(tmp_path, web="")
+    before = decode_state(encode_state(state(world)))
+    check = "Instances=all\nNodeCheck=fit\nHealthCheck=true"
+    reload(world, tmp_path, web="", check=check, app=f"Wants=check.service\nWhere=fit=1\n{LINE}")
+    reasons = {one.unit: one.reason for one in roll_out(before, world["a"].specs, NodeName("a"))}
+    assert reasons[u("app")].endswith("it would wait until a node passes the check for app.service")
+    assert reasons[u(V4)] == "it starts with app.service"
 
 
 def test_an_address_goes_to_its_new_unit(tmp_path: Path) -> None:

@@ -7,7 +7,15 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Drain, MoveTo, NoteCheckError, PauseAll, StartUnits, StopUnits
+from synod.engine.protocol.requests import (
+    Drain,
+    MoveTo,
+    NoteCheckError,
+    PauseAll,
+    RestartUnits,
+    StartUnits,
+    StopUnits,
+)
 from synod.model.spec import UnitSpec
 from tests.scenarios.floating.groups import isolate
 from tests.scenarios.helpers import (
@@ -383,3 +391,42 @@ def test_a_command_that_no_node_can_run_stops_nothing(kind: dict[str, object]) -
         break_check(world, node)
         stays(world, home, SEC)
     stays(world, home)
+
+
+@both_kinds
+@pytest.mark.parametrize("is_rolling", [True, False])
+def test_a_restart_of_the_check_moves_nothing(kind: dict[str, object], is_rolling: bool) -> None:
+    world = started("abc", where="fit=1", prefer="a:20 b:10", fails_back=True, **kind)
+    moves_to(world, "a")
+    order = Order(world)
+    assert synodctl(world, "b", RestartUnits(unit=u("check"), is_rolling=is_rolling)).status == 0
+    world.run(10 * SEC)
+    assert [line for line in order.lines if line.startswith("web")] == []
+    passing(world, "bc")
+    moves_to(world, "b")
+
+
+@both_kinds
+@pytest.mark.parametrize("first", "abc")
+def test_the_order_of_the_first_results_moves_nothing(kind: dict[str, object], first: str) -> None:
+    world = cluster(CHECK, spec("web", wants="check", prefer="fit=1:100 b:10", fails_back=True, **kind))
+    behave(world, "check", start_usec=SEC)
+    behave(world, "check", first, start_usec=1000)
+    world.run(3 * SEC)
+    order = Order(world)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.run(10 * SEC)
+    assert where(world, "web") == "b"
+    assert [line for line in order.lines if line.startswith("web deactivating")] == []
+
+
+def test_a_stopped_check_leaves_the_attribute_to_another_that_names_it() -> None:
+    world = started_with([CHECK, replace(CHECK, unit=u("old"))], "a", where="fit=1")
+    assert synodctl(world, "a", StartUnits(unit=u("old"), is_waiting=True)).status == 0
+    world.run(4 * SEC)
+    order = Order(world)
+    assert synodctl(world, "a", StopUnits(unit=u("old"), is_waiting=True)).status == 0
+    stays(world, "a")
+    assert [line for line in order.lines if line.startswith("web")] == []
+    assert synodctl(world, "a", StopUnits(unit=u("check"), is_waiting=True)).status == 0
+    moves_to(world, "")

@@ -6,8 +6,8 @@ for an interface that is meant for floating addresses only, and for one that has
 after "nmcli connection down". Only this record tells them apart; see has_lost_configuration() in
 early/address/interfaces.py.
 
-It also reports each *stray* address: a floating address that another program has added. NetworkManager does
-that from a profile that it has generated while the node had the address.
+It also reports each *foreign* address: a floating address that another program has added. NetworkManager
+does that from a profile that it has generated while the node had the address.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from synod.early.address.netlink import (
 from synod.early.address.records import configured
 from synod.early.address.settings import Address, AddressError, parse_instance
 from synod.early.unit_names import split_name
-from synod.engine.protocol.events import Event, StrayAddresses
+from synod.engine.protocol.events import Event, ForeignAddresses
 from synod.loop.tasks import spawn
 from synod.model.unit_state import is_address
 
@@ -47,7 +47,7 @@ class AddressInterfaces:
     def __init__(self, feed: Callable[[Event], None]) -> None:
         self._feed = feed
         self._task: asyncio.Task[None] | None = None
-        self._strays = StrayAddresses()
+        self._foreign = ForeignAddresses()
 
     def load(self, units: Iterable[LoadedUnit]) -> None:
         """Replace this node's annotated units."""
@@ -69,10 +69,10 @@ class AddressInterfaces:
             changes.bind((0, RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
             while True:
                 with suppress(OSError):  # the tables keep changing, or the queue has overflowed
-                    strays = await asyncio.to_thread(survey, addresses)
-                    if strays.units or self._strays.units:
-                        self._strays = strays
-                        self._feed(strays)
+                    foreign = await asyncio.to_thread(survey, addresses)
+                    if foreign.units or self._foreign.units:
+                        self._foreign = foreign
+                        self._feed(foreign)
                     await asyncio.get_running_loop().sock_recv(changes, 1)
                 await asyncio.sleep(PAUSE_SEC)
                 with suppress(OSError):  # the queue is empty
@@ -80,8 +80,8 @@ class AddressInterfaces:
                         changes.recv(1)
 
 
-def survey(addresses: Addresses) -> StrayAddresses:
-    """Write the records that are due, and return the stray addresses. Raises OSError."""
+def survey(addresses: Addresses) -> ForeignAddresses:
+    """Write the records that are due, and return the foreign addresses. Raises OSError."""
     kernel = Kernel()
     with closing(kernel.socket):
         links = kernel.links()
@@ -97,4 +97,6 @@ def survey(addresses: Addresses) -> StrayAddresses:
     # A real server of LVS has the address on its loopback interface on purpose.
     outer = {index for index, link in links.items() if not link.flags & IFF_LOOPBACK}
     present = {one.packed for found in own.values() for one in found if one.index in outer}
-    return StrayAddresses(units=tuple(unit for unit, (one, _) in addresses.items() if one.packed in present))
+    return ForeignAddresses(
+        units=tuple(unit for unit, (one, _) in addresses.items() if one.packed in present)
+    )

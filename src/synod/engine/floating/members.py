@@ -100,6 +100,8 @@ class Members:
         is_local = name in spec.colocate_with
         if self._serves(name, spec):
             return Fitness.READY
+        if spec.is_address_of(name) and self._barriers.stopped_by.get(spec.unit) == name:
+            return Fitness.UNFIT
         is_coming = self._is_starting(name) or (not is_local and self._is_expected(name))
         return Fitness.PREPARING if is_coming and view.row(name).spec is not None else Fitness.UNFIT
 

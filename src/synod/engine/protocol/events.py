@@ -206,7 +206,7 @@ class TimeoutRead:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StrayAddresses:
+class ForeignAddresses:
     """All units whose address another program has added to this node. It replaces the previous list."""
 
     units: tuple[UnitName, ...] = ()
@@ -485,7 +485,7 @@ Event = (
     | UnfencingChecked
     | MembershipRefused
     | Batch
-    | StrayAddresses
+    | ForeignAddresses
 )
 
 

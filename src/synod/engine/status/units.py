@@ -211,7 +211,7 @@ def _noted(node: Node, row: Row, states: States) -> list[str]:
             continue
         if note.is_frozen:
             found.append(f"it is frozen on {name}; to continue it, run there: systemctl thaw {row.unit}")
-        if note.is_stray and "active" in states.values():  # else it may be waiting for its migration
+        if note.is_foreign and "active" in states.values():  # else it may be waiting for its migration
             found.append(f"{name} has the address too, from another program; remove it there")
         if note.check_error:
             found.append(f"it is not checked on {name}: {note.check_error}")

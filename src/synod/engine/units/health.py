@@ -72,6 +72,12 @@ class HealthFailures:
         """Stop a per-node instance as failed. instance_recovery.py decides when it starts again."""
         view, unit = self._view, spec.unit
         self._exits.expect_failure(unit)
+        # The instance may be up again before the log shows its end, and work no better.
+        has_others = any(node != view.me for node in view.row(unit).running_on)
+        for name in view.state.edges.followed_by.get(unit, ()) if has_others else ():
+            follower = view.spec(name)
+            if follower is not None and follower.is_address_of(unit) and not self._is_exempt(follower):
+                self._exclusive.lose(name, f"{unit} has failed its health check", rules_out_node=True)
         if view.row(unit).is_recovered:
             self._per_node.lose(unit, reason, rules_out_node=False)
         else:

@@ -57,7 +57,7 @@ class JobNotes:
         """What the monitor or a stub has last told this agent. For other units, the log's note stays."""
         self._check_failures: dict[UnitName, tuple[Usec, str]] = {}
         """For each check that fails without a reaction: when it counts as passed, and the reason."""
-        self._strays: dict[UnitName, None] = {}
+        self._foreign: dict[UnitName, None] = {}
         self._proposed: dict[UnitName, None] = {}
 
     @property
@@ -109,10 +109,10 @@ class JobNotes:
         self._check_failures[spec.unit] = Usec(self._view.now + silence), reason
         self._view.outbox.enqueue([spec.unit])
 
-    def note_strays(self, units: Iterable[UnitName]) -> None:
+    def note_foreign(self, units: Iterable[UnitName]) -> None:
         """Record all addresses that another program has added to this node."""
-        before, self._strays = self._strays, dict.fromkeys(units)
-        self._view.outbox.enqueue([*before, *self._strays])
+        before, self._foreign = self._foreign, dict.fromkeys(units)
+        self._view.outbox.enqueue([*before, *self._foreign])
 
     def reset(self, units: Iterable[UnitName]) -> None:
         """Forget the refusals of these units, or of all if none is given."""
@@ -161,7 +161,7 @@ class JobNotes:
             "check_failure": failure,
             "stopped_revision": self._per_node.stopped_revision(unit),
             "is_frozen": seen.is_frozen,
-            "is_stray": unit in self._strays and seen.is_down,
+            "is_foreign": unit in self._foreign and seen.is_down,
         }
         if any(getattr(note, name) != value for name, value in found.items()):  # replace() is slow
             note = replace(note, **found)

@@ -7,6 +7,8 @@ for the next agent, which goes by the log until it has a result. model/node_chec
 A command that cannot be executed gives no result. That counts as a failure only where another node can stand
 in, so that a mistyped command stops no service, and yet an old result keeps no unit from a node that passes.
 
+A result outlasts a restart of its unit for as long as it would outlast failing checks.
+
 Floating units use the results directly, because their election needs no quorum.
 """
 
@@ -21,11 +23,12 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.requests import NodeChecked
 from synod.model.attributes import FAILED, PASSED
-from synod.model.commands import Change, SetAttribute
+from synod.model.commands import Change, Desired, SetAttribute
 from synod.model.job_notes import JobNote
 from synod.model.node_checks import concerned_by, failed_check
 from synod.model.rows import NodeRow, barred, boot_of
 from synod.model.spec import UnitSpec
+from synod.model.unit_state import AUTO_RESTART
 
 FIRST_RESULT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long an election waits for the first result of a check that has just been started."""
@@ -47,6 +50,8 @@ class NodeChecks:
         """For the units that are meant to run and have no result yet."""
         self._unchecked_until: dict[UnitName, Usec] = {}
         """For the units whose command cannot be executed: when that may count as a failure."""
+        self._restarting_until: dict[UnitName, Usec] = {}
+        """For the units that are being restarted: when that counts as a failure."""
         self._proposed: dict[str, None] = {}
         self._refused: dict[str, str] = {}
         """The values that the log has refused, because the node has too many attributes."""
@@ -54,7 +59,11 @@ class NodeChecks:
     @property
     def deadline(self) -> Usec | None:
         """When a first result is no longer awaited, or the lack of results may count as a failure."""
-        times = (*self._awaited_until.values(), *self._unchecked_until.values())
+        times = (
+            *self._awaited_until.values(),
+            *self._unchecked_until.values(),
+            *self._restarting_until.values(),
+        )
         return min((at for at in times if at > self._view.now), default=None)
 
     def handle(self, request: NodeChecked) -> None:
@@ -72,9 +81,11 @@ class NodeChecks:
         self._index()
         for unit, name in self._attributes.items():
             seen = view.observed(unit)
+            self._retire(unit, name)
             has_run = unit in self._results or (view.is_current and self._logged().get(name) == PASSED)
             is_shared = unit not in self._results and name in self._values
-            if has_run and not (seen.is_up or seen.is_unclear or is_shared):
+            is_running = self._is_restarting(unit) or seen.is_up or seen.is_unclear
+            if has_run and not (is_running or is_shared):
                 self._record(unit, has_passed=False)
             if self._has_given_way(unit, name):
                 self._record(unit, has_passed=False)
@@ -89,6 +100,29 @@ class NodeChecks:
                 self._propose(SetAttribute(node=view.me, name=name, value=value, boot=view.boot))
             elif not value:
                 del self._values[name]
+
+    def _retire(self, unit: UnitName, name: str) -> None:
+        """Drop the result of a unit that is stopped on request, if another has one for its attribute."""
+        view = self._view
+        is_stopped = view.row(unit).desired is Desired.STOPPED and not view.observed(unit).is_up
+        others = (self._attributes.get(other) for other in self._results if other != unit)
+        if is_stopped and unit in self._results and name in others:
+            del self._results[unit]
+            self._combine(name)
+
+    def _is_restarting(self, unit: UnitName) -> bool:
+        """Whether a restart job of a unit has begun a short time ago. It ends as a start job."""
+        view, seen, spec = self._view, self._view.observed(unit), self._view.specs[unit]
+        jobs = ("restart", "try-restart", *(["start"] if unit in self._restarting_until else []))
+        if seen.job not in jobs or seen.sub.startswith(AUTO_RESTART):
+            self._restarting_until.pop(unit, None)
+            return False
+        span = spec.health_threshold * spec.health_interval_usec
+        return view.now < self._restarting_until.setdefault(unit, Usec(view.now + span))
+
+    def has_passed(self, unit: UnitName) -> bool:
+        """Whether the last result of a unit's check was a success."""
+        return self._results.get(unit, False)
 
     def _has_given_way(self, unit: UnitName, name: str) -> bool:
         """Whether a check has long been impossible here, and other nodes can run the units that test it."""
@@ -129,6 +163,7 @@ class NodeChecks:
                 self._results.pop(unit, None)
                 self._awaited_until.pop(unit, None)
                 self._unchecked_until.pop(unit, None)
+                self._restarting_until.pop(unit, None)
                 self._combine(name)
 
     def _record(self, unit: UnitName, *, has_passed: bool) -> None:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
+from synod.model.node_checks import pending_checks
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -70,9 +71,11 @@ def movable_group(state: ClusterState, row: Row, home: NodeName) -> list[Row]:
 
 
 def _is_steady(state: ClusterState, row: Row, group: Container[UnitName], home: NodeName) -> bool:
-    """Whether a unit is not moving, has its colocated units, and has no affinity to a unit in recovery."""
+    """Whether a unit is not moving, and its score on ``home`` lacks no result and no unit in recovery."""
     spec = row.spec
     if spec is None or is_moving(row):
+        return False
+    if any(name in spec.attributes for name in pending_checks(state.rows, state.edges, state.nodes[home])):
         return False
     for named in filter(None, map(state.rows.get, spec.colocate_with)):
         is_single = named.spec is not None and named.spec.instances == 1

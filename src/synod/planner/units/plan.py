@@ -52,6 +52,7 @@ from synod.planner.units.constraints import (
     has_left,
     is_at,
     is_heard,
+    is_up_elsewhere,
     keeps_failing,
     makes_room,
     preference_score,
@@ -517,7 +518,13 @@ class _Draft:
             return "is stopped" if is_affected else ""
         if own is not None and self._is_leaving(row, own):
             return "leaves the node"
-        return "has ended there" if has_gone else ""
+        return "has ended there" if has_gone or self._is_deserted(follower, row, node) else ""
+
+    def _is_deserted(self, address: Row, row: Row, node: NodeName) -> bool:
+        """Whether an address has stopped with the instance on its node, while another instance is up."""
+        is_bound = address.spec is not None and address.spec.is_address_of(row.unit)
+        has_stopped = is_bound and address.has_been_up and address.has_ended_on(node)
+        return has_stopped and is_up_elsewhere(self._state, row.unit, node, self._placed)
 
     def _was_never_started(self, row: Row, node: NodeName) -> bool:
         """Whether a per-node unit is down on a node without a request, a stop or a failure."""

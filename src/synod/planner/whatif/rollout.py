@@ -13,6 +13,7 @@ from enum import StrEnum
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.commands import Desired, NodeState, ReportSpecs, RequestedRole, SetDesired, SpecReport
+from synod.model.node_checks import needs_check
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -175,6 +176,8 @@ def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
         return "it stays where it is" if row.running_on else "the nodes elect its node at its next start"
     if not row.spec.is_exclusive:
         return "the instances on all nodes are left unchanged"
+    if row.owner and not (row.grants or row.is_wanted):
+        return f"it starts with {row.owner}"
     now, later = _homes(state)[unit], _after_a_start(state, unit, here)
     where = f"would run on {', '.join(later)}" if later else _without_node(state, unit)
     if now:
@@ -189,6 +192,8 @@ def _without_node(state: ClusterState, unit: UnitName) -> str:
     for row in (state.rows[name] for name in pulled_in(state.rows, unit)):
         if row.spec is not None and row.spec.needs_score and not row.grants:
             return f"would wait until a node has a score for {row.unit}"
+        if row.spec is not None and needs_check(row.spec, state.edges) and not row.grants:
+            return f"would wait until a node passes the check for {row.unit}"
     return "would not run"
 
 
