@@ -26,6 +26,13 @@ OWNER_LEVEL: Final = 2
 """The feature level from which the log records the owner of an address."""
 
 
+def owner_of(rows: Mapping[UnitName, Row], edges: Edges, address: Row) -> Row | None:
+    """Return the unit that an address follows and that pulls it in, by the adopted annotations."""
+    users = edges.named_by.get(address.unit, ())
+    followed = address.spec.colocate_with if address.spec is not None else ()
+    return next((rows[name] for name in followed if name in users), None)
+
+
 @dataclass(frozen=True, slots=True)
 class Addresses:
     """Applies the rule to these parts of the replicated state."""
@@ -46,7 +53,7 @@ class Addresses:
 
     def _update(self, row: Row) -> bool:
         """Return whether the row has changed."""
-        owner = self._owner(row)
+        owner = owner_of(self.rows, self.edges, row)
         if owner is None:
             if row.owner is None or row.is_left_alone or self._is_connected(row):
                 return False
@@ -82,11 +89,6 @@ class Addresses:
         # A floating address becomes a pre-existing instance with the loss of its owner's AllowOverlap=. A
         # stop applies only to instances that are older than itself.
         row.found = {node: min(index, row.revision - 1) for node, index in row.found.items()}
-
-    def _owner(self, row: Row) -> Row | None:
-        users = self.edges.named_by.get(row.unit, ())
-        followed = row.spec.colocate_with if row.spec is not None else ()
-        return next((self.rows[name] for name in followed if name in users), None)
 
     def _is_connected(self, row: Row) -> bool:
         """Whether an address names a unit, or is named by one that some node still has or runs."""

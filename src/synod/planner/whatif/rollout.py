@@ -12,6 +12,7 @@ from enum import StrEnum
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
+from synod.model.addresses import owner_of
 from synod.model.commands import Desired, NodeState, ReportSpecs, RequestedRole, SetDesired, SpecReport
 from synod.model.node_checks import needs_check
 from synod.model.snapshot import decode_state, encode_state
@@ -176,8 +177,9 @@ def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
         return "it stays where it is" if row.running_on else "the nodes elect its node at its next start"
     if not row.spec.is_exclusive:
         return "the instances on all nodes are left unchanged"
-    if row.owner and not (row.grants or row.is_wanted):
-        return f"it starts with {row.owner}"
+    owner = owner_of(state.rows, state.edges, row) if is_address(unit) else None
+    if owner is not None and not (row.grants or row.is_wanted):
+        return f"it starts with {owner.unit}"
     now, later = _homes(state)[unit], _after_a_start(state, unit, here)
     where = f"would run on {', '.join(later)}" if later else _without_node(state, unit)
     if now:
