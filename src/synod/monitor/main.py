@@ -48,13 +48,13 @@ class Monitor:
         """Listen. Raises OSError."""
         self._paths = paths
         self._addresses = Addresses()
-        self._processes = Processes()
         self._listener = socket.socket(socket.AF_UNIX)
         paths.monitor_socket.parent.mkdir(mode=0o700, exist_ok=True)
         paths.monitor_socket.unlink(missing_ok=True)
         self._listener.bind(str(paths.monitor_socket))
         self._listener.listen(socket.SOMAXCONN)
         self._selector = selectors.DefaultSelector()
+        self._processes = Processes(self._selector)
         self._selector.register(self._listener, selectors.EVENT_READ, self._accept)
         self._selector.register(self._addresses.changes, selectors.EVENT_READ, self._addresses.notice)
 

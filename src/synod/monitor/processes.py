@@ -7,27 +7,33 @@ The kernel drops a SIGCONT for a process that runs, without waking it; see signa
 """
 
 import os
+import selectors
 import signal
 from contextlib import suppress
+from functools import partial
 
 
 class Processes:
     """Each process that has connected as a stub, until it has ended, whichever program it executes then."""
 
-    def __init__(self) -> None:
+    def __init__(self, selector: selectors.BaseSelector) -> None:
+        """The caller of ``selector`` must call the data of each key that is ready."""
+        self._selector = selector
         self._pidfds: dict[int, int] = {}
 
     def add(self, pid: int) -> None:
         """Begin to keep a process running, unless it has ended."""
-        if pid in self._pidfds:
-            os.close(self._pidfds.pop(pid))
-        with suppress(OSError):
-            self._pidfds[pid] = os.pidfd_open(pid)
+        if pid not in self._pidfds:
+            with suppress(OSError):
+                self._pidfds[pid] = pidfd = os.pidfd_open(pid)
+                self._selector.register(pidfd, selectors.EVENT_READ, partial(self._ended, pid))
+
+    def _ended(self, pid: int) -> None:
+        self._selector.unregister(pidfd := self._pidfds.pop(pid))
+        os.close(pidfd)
 
     def resume(self) -> None:
-        """Send SIGCONT to each process, and forget those that have ended."""
-        for pid, pidfd in list(self._pidfds.items()):
-            try:
+        """Send SIGCONT to each process."""
+        for pidfd in self._pidfds.values():
+            with suppress(OSError):  # it has just ended
                 signal.pidfd_send_signal(pidfd, signal.SIGCONT)
-            except OSError:
-                os.close(self._pidfds.pop(pid))
