@@ -276,7 +276,7 @@ faults-pair: containers host deb ## play the table of synod-quorum(7): each faul
 
 OPERATIONS := 100000
 .PHONY: faults-endurance
-faults-endurance: host deb ## check that agents and monitors do not grow during OPERATIONS=100000 operations (20 minutes)
+faults-endurance: host deb ## check that agents and monitors do not grow during OPERATIONS=100000 operations (30 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.endurance --operations $(OPERATIONS) --deb $(BUILD)/synod_*_all.deb \
 		--output $(BUILD)/faults-endurance
 

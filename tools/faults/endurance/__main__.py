@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make faults-endurance``: looks for leaks of memory and descriptors in the agents and the monitors.
 
-Each round has 1,000 operations: it starts and stops 50 new template instances, moves an address, an OCF
+Each round has 1,000 operations: it starts and stops 100 new template instances, moves an address, an OCF
 resource and a checked service, and changes attributes and queries the state meanwhile. The log, the caches
-and the histories of jobs and events fill in the first half. So the peak of the last quarter is compared with
-the peak of the second.
+and the histories of jobs and events fill in the first quarter, and their tables are rebuilt once in the
+second. So the peak of the last quarter is compared with the peak of the second.
 
 The exit status is 1 if a process has grown or was replaced.
 """
@@ -24,7 +24,7 @@ from harness.results import last_line, table
 from synod.base.errors import SynodError
 
 _ROUND: Final = 1000
-_INSTANCES: Final = 50
+_INSTANCES: Final = 100
 """The history of jobs is full after 2,300 instances, and that of events after 1,700."""
 _QUERY_EVERY: Final = 8
 _GROWTH_MAX: Final = 1.03
