@@ -83,6 +83,7 @@ def test_a_pair_serves_its_client_after_power_losses_a_partition_and_a_boot_alon
     cluster.power_on(cluster.members)
     cluster.settle()
     cluster.wait(lambda: len(cluster.rows("node1")["front.service"]["placed_on"]) == 2, "node1 can serve")
+    cluster.wait(lambda: cluster.state("node1").rows[UNIT].running_on == ["node2"], "node2 has reported it")
     cluster.ok("node1", "synodctl", "move", "--wait", UNIT)
     served_by(cluster, "node1")
     cluster.ok("node1", "systemctl", "stop", UNIT)
