@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A unit follows a per-node unit that starts after it, as an address does that its proxies listen on."""
 
+from dataclasses import replace
+
 import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
+from synod.model.spec import Reaction
 from tests.scenarios.helpers import (
     SEC,
     Order,
@@ -107,6 +110,19 @@ def test_both_return_when_the_instances_start_again(start_usec: int) -> None:
     behave(world, "proxy", failures=3, start_usec=start_usec)
     synodctl(world, "a", StartUnits(unit=u("proxy"), is_waiting=False))
     rests(world, "b", "b")
+
+
+def test_another_follower_leaves_an_instance_that_waits_in_vain() -> None:
+    app = spec("app", binds_to="proxy", after="proxy", colocate_with="proxy", prefer="c:10")
+    proxy = spec("proxy", instances=None, after="vip", requires="vip", nodes="b c")
+    world = cluster(replace(VIP, when_failed=Reaction.IGNORE), proxy, app)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("app"), is_waiting=True)).status == 0
+    becomes(world, lambda: (where(world, "proxy"), where(world, "app")) == ("bc", "c"), "all run")
+    world["b"].services.crash(u("vip"))
+    world.run(5 * SEC)
+    world["c"].services.crash(u("proxy"))
+    becomes(world, lambda: where(world, "app") == "b", "app runs beside the other instance")
 
 
 def test_both_return_after_a_stop_of_either() -> None:
