@@ -130,6 +130,7 @@ def test_the_faults_of_children_are_named_on_other_nodes(new_lab: Cluster) -> No
     for node, networks in children.items():
         join(cluster, node, "--role=satellite", *options(cluster, node, *networks))
     cluster.wait(lambda: all(row(cluster, node)["parent"] for node in children), "there are two tiers")
+    cluster.wait(lambda: len(cluster.status("node1")["voters"]) == len(NODES), "the parents vote")
     start_unit(cluster, "node4")
     with undisturbed(cluster, "node4"):
         parent = row(cluster, "node5")["parent"]
