@@ -85,9 +85,10 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             components.job_notes.note_check_error(request.unit, request.error)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case NodeChecked():
-            # A node that has failed the check before a restart, such as a standby, may do so afterwards.
+            # A rolling restart goes on past a node that failed the check before it too, such as a standby.
             is_worse = components.node_checks.has_passed(request.unit) and not request.has_passed
-            components.remote_jobs.health_waits.checked(request.unit, "NodeCheck=" if is_worse else None)
+            failure = "the node passed it before the restart" if is_worse else None
+            components.remote_jobs.health_waits.checked(request.unit, failure)
             components.node_checks.handle(request)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case MountBusy():

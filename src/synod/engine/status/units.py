@@ -210,7 +210,9 @@ def _noted(node: Node, row: Row, states: States) -> list[str]:
         if node.state.nodes[name].state is not NodeState.ONLINE:
             continue
         if note.is_frozen:
-            found.append(f"it is frozen on {name}; to continue it, run there: systemctl thaw {row.unit}")
+            found.append(
+                f"it is frozen on {name}; to resume it, run on that node: systemctl thaw {row.unit}"
+            )
         if note.is_foreign and "active" in states.values():  # else it may be waiting for its migration
             found.append(f"{name} has the address too, from another program; remove it there")
         if note.check_error:

@@ -72,7 +72,7 @@ class HealthFailures:
         """Stop a per-node instance as failed. instance_recovery.py decides when it starts again."""
         view, unit = self._view, spec.unit
         self._exits.expect_failure(unit)
-        # The instance may be up again before the log shows its end, and work no better.
+        # Move its addresses now: after a quick restart the instance is up, but may still not work.
         has_others = any(node != view.me for node in view.row(unit).running_on)
         for name in view.state.edges.followed_by.get(unit, ()) if has_others else ():
             follower = view.spec(name)

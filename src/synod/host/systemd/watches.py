@@ -30,7 +30,7 @@ RETRY_SEC: Final = 0.5
 """The pause after a failed read. A refusal comes at once, so the readers would otherwise spin."""
 FREEZER_SEC: Final = 5.0
 FREEZER_UNITS: Final = 100
-"""So many control groups are checked every FREEZER_SEC. systemd 252 sends no signal when it freezes one."""
+"""How many control groups are polled every FREEZER_SEC. systemd 252 sends no signal for a freeze."""
 
 _logger = logging.getLogger(__name__)
 

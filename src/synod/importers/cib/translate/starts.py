@@ -30,7 +30,9 @@ def drop_stopped_alternatives(result: Translation) -> None:
                 keys[key] = [one for one in keys[key] if one not in stopped]
             hint = f"when you start it, add it to RequiresAny= and AfterAny= of {unit}"
             for one in stopped:
-                result.change(result.origins[unit], f"{unit} does not count on the stopped {one}", hint)
+                result.change(
+                    result.origins[unit], f"{unit} does not wait for {one}, which is stopped", hint
+                )
 
 
 def add_starts(result: Translation) -> None:
