@@ -17,7 +17,7 @@ from synod.host.unit_messages import STARTING
 from tests.nodes.applications import test_groups
 from tests.nodes.fencing import disk_pair
 from tests.nodes.labs import needs
-from tests.nodes.operations import test_ansible
+from tests.nodes.operations import test_ansible, test_patroni
 from tests.nodes.rack import test_standalone
 from tests.paths import ROOT
 
@@ -76,6 +76,7 @@ def test_every_example_has_a_test() -> None:
     tests = globals() | {
         "test_ansible": test_ansible.test_the_cluster_is_built_once,
         "test_counter": test_groups.test_the_counter_survives_kill_and_power_loss,
+        "test_patroni": test_patroni.test_the_address_follows_a_switchover_and_a_power_loss,
         "test_postgresql": test_standalone.test_postgresql,
         "test_shared-disk": disk_pair,
     }
