@@ -289,20 +289,24 @@ class Twin:
         self.take_along(unit)
 
     def fail_back(self, unit: UnitName) -> None:
-        """The first instance that would be placed where Prefer= is higher."""
+        """The first instance on an online node that would be placed where Prefer= is higher."""
         spec = spec_of(self.state, unit)
         preferences = {
             node: sum(request.score for request in liked(machine, spec)) + sum(measured(machine, spec))
             for node, machine in self.state.nodes.items()
         }
         for home in nodes_of(self.state.rows[unit]):
+            if self.state.nodes[home].state is not NodeState.ONLINE:
+                continue
             before = self.placed[unit]
             self.placed[unit] = tuple(node for node in before if node != home)
             found = lines(self.state, unit, self.placed, self.kept)
             rank = {node: (-total(likes), self.load(node), node) for node, (_, likes) in found.items()}
             free = [node for node, (way, _) in found.items() if not way]
             self.placed[unit] = before
-            if free and preferences[min(free, key=lambda node: rank[node])] > preferences[home]:
+            # A running unit may stay on a node that a rule excludes, so its score there counts too.
+            best = min((*free, home), key=lambda node: rank[node])
+            if preferences[best] > preferences[home]:
                 self.back(unit, home)
                 return
 
