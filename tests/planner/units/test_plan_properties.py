@@ -281,7 +281,7 @@ class Twin:
             if self.state.nodes[grant.node].is_drained or is_moved or True in row.lacks.values():
                 self.back(unit, grant.node)
         missing = [number for number in range(spec.instances or 0) if number not in row.grants]
-        if row.may_fail_back and is_due and not missing:
+        if row.may_fail_back and is_due and not missing and spec.instances == 1:
             self.fail_back(unit)
         for instance in missing if is_due else ():
             if not self.place(unit, instance):
@@ -289,26 +289,25 @@ class Twin:
         self.take_along(unit)
 
     def fail_back(self, unit: UnitName) -> None:
-        """The first instance on an online node that would be placed where Prefer= is higher."""
-        spec = spec_of(self.state, unit)
-        preferences = {
-            node: sum(request.score for request in liked(machine, spec)) + sum(measured(machine, spec))
-            for node, machine in self.state.nodes.items()
-        }
-        for home in nodes_of(self.state.rows[unit]):
-            if self.state.nodes[home].state is not NodeState.ONLINE:
-                continue
-            before = self.placed[unit]
-            self.placed[unit] = tuple(node for node in before if node != home)
-            found = lines(self.state, unit, self.placed, self.kept)
-            rank = {node: (-total(likes), self.load(node), node) for node, (_, likes) in found.items()}
-            free = [node for node, (way, _) in found.items() if not way]
-            self.placed[unit] = before
-            # A running unit may stay on a node that a rule excludes, so its score there counts too.
-            best = min((*free, home), key=lambda node: rank[node])
-            if preferences[best] > preferences[home]:
-                self.back(unit, home)
+        """A unit on an online node leaves for a free node with a higher score.
+
+        Groups and several instances have further rules; see tests/scenarios/cluster/test_failback.py.
+        """
+        for other in self.state.rows:
+            theirs = spec_of(self.state, other)
+            named = [
+                *theirs.colocate_with,
+                *(one.unit for one in (*theirs.prefer_with, *theirs.prefer_apart)),
+            ]
+            if named and unit in (other, *named):
                 return
+        for home in nodes_of(self.state.rows[unit]):
+            others = self.placed | {unit: tuple(node for node in self.placed[unit] if node != home)}
+            found = lines(self.state, unit, others, self.kept)
+            # A running unit may stay on a node that a rule excludes, so its score there counts too.
+            better = [way for way, likes in found.values() if total(likes) > total(found[home][1])]
+            if self.state.nodes[home].state is NodeState.ONLINE and [] in better:
+                self.back(unit, home)
 
     def place(self, unit: UnitName, instance: int) -> bool:
         found, row = lines(self.state, unit, self.placed, self.kept), self.state.rows[unit]
