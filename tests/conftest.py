@@ -4,6 +4,8 @@
 import asyncio
 import gc
 import inspect
+import os
+import time
 from collections.abc import Callable, Generator, Iterator
 from typing import Final
 
@@ -20,6 +22,10 @@ YOUNG_MAX: Final = 50_000
 # A machine that is busy with other things finds no faults that are not there.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+# The expected outputs have times.
+os.environ["TZ"] = "UTC"
+time.tzset()
 
 
 class NoTrace:

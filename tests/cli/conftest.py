@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Fixtures that run synodctl in this process, against a scripted agent."""
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -45,3 +46,13 @@ def synodctl(capsys: pytest.CaptureFixture[str]) -> Synodctl:
         return Ran(status, out, err)
 
     return call
+
+
+@pytest.fixture
+def central_europe() -> Iterator[None]:
+    """A time zone that is ahead of UTC, and has a summer time."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+        time.tzset()
+        yield
+    time.tzset()

@@ -3,14 +3,13 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Final, TypedDict
 
+from synod.api.dates import format_date
 from synod.api.reasons import abridged, condensed
 from synod.api.replies import AlarmInfo, MemberStatus, NonMemberStatus, Status, UnitInfo
 from synod.base.errors import NotConfiguredError
 from synod.base.health import Health, HealthWord
-from synod.base.usec import USEC_PER_SEC
 
 NO_QUORUM: Final = "no quorum: nothing can be changed until a majority of voters is reachable"
 NO_MEMBER: Final = (
@@ -141,9 +140,4 @@ def alarm_problem(alarm: AlarmInfo) -> Problem:
 
 
 def _time(usec: int | None) -> str:
-    if usec is None:
-        return ""
-    try:
-        return f" at {datetime.fromtimestamp(usec // USEC_PER_SEC, UTC):%F %T} UTC"
-    except (ValueError, OverflowError):  # the number comes from another node
-        return ""
+    return "" if usec is None else f" at {format_date(usec)}"

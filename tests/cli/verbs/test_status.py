@@ -60,7 +60,7 @@ def test_problems_are_red(agent: ScriptedAgent, synodctl: Synodctl, monkeypatch:
     [
         (WELL, 0, "SYNOD OK: no problems"),
         (WELL | {"alarms": [ALARM | {"acknowledged": True}]}, 0, "SYNOD OK"),
-        (WELL | {"alarms": [ALARM | {"time": 1 << 63}]}, 1, "SYNOD WARNING: alarm 7: forged"),
+        (WELL | {"alarms": [ALARM | {"time": 1 << 63}]}, 1, f"SYNOD WARNING: alarm 7 at {1 << 63}: forged"),
         (WELL | {"paused": True}, 1, "SYNOD WARNING: paused"),
         (ILL, 2, "SYNOD CRITICAL: db.service failed on b (and 2 more)"),
         (WELL | {"quorate": False}, 2, "SYNOD CRITICAL: no quorum"),

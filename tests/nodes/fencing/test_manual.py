@@ -39,7 +39,7 @@ def test_a_request_goes_to_the_node_that_reaches_the_device(new_lab: Cluster) ->
     cluster.elect("node1")
     lab.cut("node1", OUTSIDE)
     print(proof := cluster.ok("node1", *command, "--action=reboot", timeout=60))
-    assert re.match(r"'node3' was proved to be off at 2[-\d]+ [:\d]+ UTC, from 'node2': .*lab", proof)
+    assert re.match(r"'node3' was proved to be off at 2[-\d]+ [:\d]+ \S+, from 'node2': .*lab", proof)
     cluster.wait(lambda: cluster.states("node1")["node3"] == "online", "node3 is back", timeout=60)
     assert cluster.active("cache.service") in (["node1"], ["node2"])
 

@@ -27,15 +27,14 @@ from synod.agent.history.store import (
 from synod.agent.local.clock import wall_clock
 from synod.agent.member.calls import DATA_BYTES_MAX, Calls
 from synod.agent.member.membership import Member
+from synod.api.dates import format_date
 from synod.api.parameters import HistoryParams
 from synod.api.replies import History, HistoryEvent
 from synod.base.codec import Codec, MalformedError
 from synod.base.errors import NoSuchObjectError, StorageError, SynodError
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_SEC
 from synod.engine.node import Node
 from synod.engine.status.event_history import EventHistory
-from synod.log.wal.times import show
 from synod.loop.tasks import spawn
 from synod.model.commands import RequestedRole
 
@@ -99,7 +98,7 @@ class HistoryService:
             raise NoSuchObjectError(
                 f"'{query.name:.80}' is neither a unit nor a node of this cluster; see: synodctl status"
             )
-        until, kept = query.before[0], f"this node keeps the history since {_show(found.kept_since)}"
+        until, kept = query.before[0], f"this node keeps the history since {format_date(found.kept_since)}"
         if until <= found.kept_since and not found.records and not params.get("before"):
             raise NoSuchObjectError(
                 f"that period is no longer kept: {kept}; see HistorySec= in synod.conf(5)"
@@ -108,7 +107,7 @@ class HistoryService:
             warnings.append(f"Earlier events are missing: {kept}.")
         warnings += [_gap_text(*gap) for gap in found.gaps if query.since < gap[1] and gap[0] < until]
         warnings += [
-            f"The cluster had no quorum from {_show(begin)} to {_show(end)}. "
+            f"The cluster had no quorum from {format_date(begin)} to {format_date(end)}. "
             "Units may have been down for longer than shown."
             for begin, end in found.outages[-OUTAGE_WARNINGS_MAX:]
         ]
@@ -232,9 +231,6 @@ def _event(record: Record) -> HistoryEvent:
 
 
 def _gap_text(begin: int, end: int) -> str:
-    period = f"{_show(begin) if begin else 'the beginning'} to {_show(end) if end < TIME_MAX else 'now'}"
-    return f"Events from {period} may be missing, because no reachable node has them."
-
-
-def _show(usec: int) -> str:
-    return show(usec / USEC_PER_SEC)
+    since = format_date(begin) if begin else "the beginning"
+    until = format_date(end) if end < TIME_MAX else "now"
+    return f"Events from {since} to {until} may be missing, because no reachable node has them."

@@ -19,7 +19,6 @@ import random
 import socket
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import Final, Protocol
 
 from synod.agent.local.clock import CoalescedTimer
@@ -27,10 +26,10 @@ from synod.agent.member.inquiry import Hint, Inquiries, Party, Report
 from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.membership import Member, Membership
 from synod.agent.member.streams import Streams
+from synod.api.dates import format_date
 from synod.base.errors import CopyError, LostError, StorageError, SupersededError
 from synod.base.ids import NodeName
 from synod.base.links import split_addresses
-from synod.base.usec import USEC_PER_SEC
 from synod.engine.cluster.suspicion import ADDRESS
 from synod.engine.node import Node
 from synod.engine.protocol.events import Event, MembershipRefused
@@ -334,7 +333,7 @@ class Discovery:
         if is_believed and report.generation > self._owner.membership.generation:
             self._excluded(
                 SupersededError(
-                    f"the cluster was recovered without this node at {format_time(report.generation)}, and "
+                    f"the cluster was recovered without this node at {format_date(report.generation)}, and "
                     f"continues on '{party.node}'; run 'synodctl leave --force' here, "
                     "then join with a new token"
                 )
@@ -382,11 +381,3 @@ class Discovery:
         return replace(
             report, connected_process=self._streams.process_of(party.node), seen_address=party.address
         )
-
-
-def format_time(usec: int) -> str:
-    """Format microseconds since 1970 for a message. A value out of range is returned as a number."""
-    try:
-        return f"{datetime.fromtimestamp(usec // USEC_PER_SEC, UTC):%F %T} UTC"
-    except (ValueError, OverflowError, OSError):
-        return str(usec)

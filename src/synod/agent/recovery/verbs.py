@@ -13,13 +13,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from synod.agent.member.discovery import format_time
 from synod.agent.member.enrollment import create_keys, own_address, own_name, wall_clock_usec
 from synod.agent.member.inquiry import Report
 from synod.agent.member.membership import MembershipFiles
 from synod.agent.member.runtime import RunningMember, as_error
 from synod.agent.recovery.backup import BACKUP_BYTES_MAX, Backup, decode_backup, encode_backup
 from synod.agent.recovery.generation import commit_generation
+from synod.api.dates import format_date
 from synod.api.replies import BackupFile, NewGeneration, RecoverReply, RestoreReply
 from synod.base.codec import MalformedError
 from synod.base.errors import NotQuorateError, RefusedError, TimedOutError
@@ -220,7 +220,7 @@ class Recovery:
         except MalformedError as error:
             raise RefusedError(f"cannot restore '{name}': {error}") from None
         title = f"'{name}' is a backup of the cluster '{state.cluster}' ({state.cluster_id})"
-        heading = f"{title} from {format_time(backup.created_usec)}."
+        heading = f"{title} from {format_date(backup.created_usec)}."
         if member is None:
             async with self._enrolling:
                 return await self._found(backup, state, heading, is_confirmed=is_confirmed)
@@ -317,7 +317,7 @@ def _first_index(known: int) -> int:
     """
     index = wall_clock_usec()
     if index <= known:
-        raise RefusedError(f"this machine's clock is before {format_time(known)}; set the clock first")
+        raise RefusedError(f"this machine's clock is before {format_date(known)}; set the clock first")
     return index
 
 

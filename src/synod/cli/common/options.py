@@ -5,7 +5,9 @@ As with systemctl, these options are accepted both before and after the verb. ``
 implement their effects.
 """
 
+import os
 import sys
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, overload
@@ -157,6 +159,12 @@ def _select_host(context: click.Context, _: click.Parameter, hosts: tuple[str, .
         raise OtherHost(*hosts) if len(hosts) == 1 else click.BadParameter("give only one host")
 
 
+def use_utc() -> None:
+    """Make UTC the time zone in which this process prints and reads times."""
+    os.environ["TZ"] = "UTC"
+    time.tzset()
+
+
 def _ignore(_: Session, __: bool) -> None:
     """Do nothing. Output is never paged; --no-pager exists for compatibility with systemctl."""
 
@@ -182,6 +190,13 @@ no_pager_option = click.option(
     expose_value=False,
     callback=_stores(_ignore),
     help="Accepted for compatibility: output is never paged.",
+)
+utc_option = click.option(
+    "--utc",
+    is_flag=True,
+    expose_value=False,
+    callback=_stores(lambda *_: use_utc()),
+    help="Print and read times in UTC instead of local time.",
 )
 quiet_option = click.option(
     "-q",
@@ -238,5 +253,5 @@ def _all(*options: Callable[[Command], Command]) -> Callable[[Command], Command]
 
 request_options = _all(quiet_option, verbose_option, timeout_option, host_option, no_ask_password_option)
 """For every command that sends a request to the agent."""
-data_options = _all(json_option, no_legend_option, no_pager_option)
+data_options = _all(json_option, no_legend_option, no_pager_option, utc_option)
 """For every command that prints data."""

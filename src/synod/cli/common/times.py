@@ -3,11 +3,12 @@
 
 import re
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Final
 
 import click
 
+from synod.api.dates import local_time
 from synod.base.errors import UsageError
 from synod.base.usec import USEC_PER_SEC, parse_span
 from synod.cli.common.options import Command
@@ -19,10 +20,10 @@ _SECONDS: Final = re.compile(r"@\d{1,11}|\d{9,11}", re.ASCII)
 
 
 def parse_time(text: str) -> int:
-    """Parse a date and time, in UTC unless it has a zone, or a time relative to now. Raises UsageError."""
+    """Parse a date and time, local unless it has a zone, or a time relative to now. Raises UsageError."""
     try:
-        return max(_parse(text.strip().removesuffix(" UTC")), 1)
-    except (ValueError, OverflowError):
+        return max(_parse(text.strip()), 1)
+    except (ValueError, OverflowError, OSError):
         raise UsageError(
             f"'{text:.80}' is not a time; write for example '2026-12-18 15:04', 'yesterday 22:00' or -15min"
         ) from None
@@ -35,10 +36,18 @@ def _parse(text: str) -> int:
         return time.time_ns() // 1000 - parse_span(relative[1] or relative[2])
     if _SECONDS.fullmatch(text):
         return int(text.removeprefix("@")) * USEC_PER_SEC
+    text, zone = _split_zone(text)
     if text and (day := _OF_DAY.fullmatch(text)):
-        text = f"{datetime.now(UTC) - timedelta(days=day[1] == 'yesterday'):%F} {day[2] or '00:00'}"
+        text = f"{datetime.now(zone) - timedelta(days=day[1] == 'yesterday'):%F} {day[2] or '00:00'}"
     moment = datetime.fromisoformat(text)
-    return round(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() * USEC_PER_SEC)
+    return round(moment.replace(tzinfo=moment.tzinfo or zone).timestamp() * USEC_PER_SEC)
+
+
+def _split_zone(text: str) -> tuple[str, timezone | None]:
+    """Take UTC, or a name of the local zone, off the end. The name decides an hour that occurs twice."""
+    west = {time.tzname[1]: time.altzone, time.tzname[0]: time.timezone, "UTC": 0}
+    rest, _, name = text.rpartition(" ")
+    return (rest, timezone(timedelta(seconds=-west[name]))) if name in west else (text, None)
 
 
 def parse_period(since: str | None, until: str | None) -> tuple[int, int]:
@@ -63,6 +72,8 @@ def period_options(command: Command) -> Command:
 
 
 def format_time(usec: int) -> str:
-    """Format a time in UTC with milliseconds, in a form that parse_time() accepts."""
-    seconds, fraction = divmod(usec, USEC_PER_SEC)
-    return f"{time.strftime('%FT%T', time.gmtime(seconds))}.{fraction // 1000:03}Z"
+    """Format a local time as one word, with milliseconds and the offset (RFC 3339), for parse_time()."""
+    try:
+        return local_time(usec).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    except ValueError:  # the number comes from another node
+        return str(usec)

@@ -3,12 +3,12 @@
 
 import re
 import sys
-import time
 from typing import BinaryIO
 
 import click
 
 from synod.api import methods
+from synod.api.dates import format_date
 from synod.api.parameters import (
     AttributeParams,
     ConfirmOffParams,
@@ -29,6 +29,7 @@ from synod.base.errors import (
     SynodError,
     UsageError,
 )
+from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
 from synod.cli.common.output import Output
@@ -200,7 +201,7 @@ def fence(session: Session, node: str, action: str | None, force: bool, yes: boo
 
 
 def _as_date(seconds: re.Match[str]) -> str:
-    return time.strftime("%F %T UTC", time.gmtime(int(seconds[1])))
+    return format_date(int(seconds[1]) * USEC_PER_SEC)
 
 
 @click.command("confirm-off")

@@ -4,10 +4,9 @@
 import click
 
 from synod.api import methods
+from synod.api.dates import format_date
 from synod.api.parameters import RevocationParams
-from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.options import Session, data_options, pass_session, request_options
-from synod.log.wal.times import show
 
 COLUMNS = ("ID", "ROLE", "EXPIRES", "CREATED-ON")
 
@@ -24,7 +23,7 @@ def list_tokens(session: Session) -> None:
         return
     session.output.table(
         COLUMNS,
-        [(row["id"], row["role"], show(row["expires"] / USEC_PER_SEC), row["node"]) for row in data],
+        [(row["id"], row["role"], format_date(row["expires"]), row["node"]) for row in data],
         "token",
     )
 

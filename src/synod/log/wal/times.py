@@ -9,12 +9,13 @@ is unknown.
 
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from synod.api.dates import format_date
 from synod.base.errors import NoSuchObjectError
 from synod.base.ids import Index
+from synod.base.usec import USEC_PER_SEC
 from synod.log.protocol.effects import Persist
 from synod.log.wal.files import beside
 
@@ -93,7 +94,7 @@ def moments(log: Path) -> dict[int, float]:
 
 def show(moment: float) -> str:
     """Format a time for display, in a form that --at accepts."""
-    return datetime.fromtimestamp(moment, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+    return format_date(int(moment) * USEC_PER_SEC)
 
 
 def _text(line: Line) -> str:

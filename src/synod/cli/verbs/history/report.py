@@ -23,7 +23,7 @@ from synod.base.errors import NotPermittedError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_MSEC, parse_span
 from synod.cli.common.journals import fetch
-from synod.cli.common.options import Session, pass_session, request_options
+from synod.cli.common.options import Session, pass_session, request_options, use_utc
 from synod.cli.common.output import clean
 from synod.cli.common.times import format_time, parse_period, parse_time, period_options
 from synod.cli.verbs.history.listing import format_event, read_history
@@ -47,6 +47,7 @@ def report(session: Session, file: str | None, since: str | None, until: str | N
     """Collect the history, journals and settings of all nodes in an archive, without secrets."""
     begin, end = parse_period(since, until)
     begin = begin or max((end or parse_time("now")) - DEFAULT_PERIOD_USEC, 0)
+    use_utc()  # the files of nodes in different zones are read side by side
     paths, problems = Paths.from_environment(), list[str]()
     if os.geteuid() != 0 and paths.root == Path("/"):
         raise NotPermittedError(NEEDS_ROOT)

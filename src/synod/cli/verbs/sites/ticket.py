@@ -6,6 +6,7 @@ from typing import Unpack
 import click
 
 from synod.api import methods
+from synod.api.dates import format_date
 from synod.api.parameters import (
     CreateTicketParams,
     SetTicketParams,
@@ -14,12 +15,10 @@ from synod.api.parameters import (
     TicketSettings,
 )
 from synod.api.replies import SharedTicket, TicketInfo, is_shared
-from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Site, Span, Ticket
 from synod.cli.common.options import Command, Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.verbs.unit import UNKNOWN, span
-from synod.log.wal.times import show
 
 _name = click.argument("name", type=Ticket(), metavar="TICKET")
 _site = click.argument("site", type=Site(), required=False)
@@ -208,4 +207,4 @@ def _shared_cells(row: SharedTicket) -> dict[str, object]:
 
 def _since(row: TicketInfo) -> str:
     usec = row["since"]
-    return show(usec / USEC_PER_SEC) if usec is not None else NOTHING
+    return format_date(usec) if usec is not None else NOTHING

@@ -20,7 +20,7 @@ from synod.base.exits import ExitStatus
 from synod.cli.common.client import QUERY_USEC, stream
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
-from synod.cli.common.times import format_time
+from synod.cli.common.times import format_time, parse_time
 from synod.cli.verbs.status.hooks import Hooks
 from synod.model.events.records import Event, EventKind, parse_cursor
 
@@ -121,8 +121,8 @@ def _print(output: Output, event: Event) -> None:
     if output.is_json:
         output.data(event.as_data())
     else:
-        when = format_time(event.time) if event.time else "-"
-        line = f"{when:<24} {event.kind:<{KIND_WIDTH}} {event.text}"
+        when = format_time(event.time) if event.time else "-".ljust(len(format_time(parse_time("now"))))
+        line = f"{when} {event.kind:<{KIND_WIDTH}} {event.text}"
         output.line(line, like="failed" if event.kind in FAULTS else "")
     sys.stdout.flush()
 

@@ -6,11 +6,11 @@ import io
 import sys
 import time
 from collections.abc import Callable
-from datetime import UTC, datetime
 from typing import Final, NoReturn
 
 import click
 
+from synod.api.dates import format_date
 from synod.api.problems import Problem, as_data
 from synod.base.errors import NoAgentError, TimedOutError
 from synod.base.health import Health
@@ -41,7 +41,7 @@ def watch(output: Output, show: Callable[[], object]) -> NoReturn:
             if is_screen:
                 click.clear()
             if not output.is_json:
-                output.line(f"-- {datetime.now(UTC):%F %T} UTC --")
+                output.line(f"-- {format_date(time.time_ns() // 1000)} --")
             sys.stdout.write(text)
             sys.stdout.flush()
             last = text
