@@ -349,6 +349,18 @@ def test_help_names_every_verb_and_imports_none(synodctl: Synodctl) -> None:
     assert "Usage: synodctl start" in synodctl("start", "-h").out
 
 
+def test_help_opens_with_a_dozen_verbs(synodctl: Synodctl) -> None:
+    first = synodctl("--help").out.split("\n\n")[2]
+    names = re.findall(r"^  (\S+)", first, re.MULTILINE)
+    assert (first.splitlines()[0], names[0], len(names)) == ("Everyday verbs:", "init", 12)
+
+
+@pytest.mark.parametrize("words", ["pause", "resume", "undrain b", "remove b", "stop --wait db"])
+def test_a_change_says_that_it_is_done(agent: ScriptedAgent, synodctl: Synodctl, words: str) -> None:
+    assert synodctl(*words.split()).err.count("\n") == 1
+    assert synodctl("-q", *words.split()).err == ""
+
+
 def test_the_line_in_help_is_the_verbs_own() -> None:
     with click.Context(verbs) as context:
         for name, (_, line) in LATER.items():

@@ -5,14 +5,21 @@ import pytest
 
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
+NO_SUGGESTION = final(8)
+"""The reply to the query for similar names."""
+
+
+def units_of(requests: list) -> list[str]:
+    return [one["params"]["unit"] for one in requests if one["method"] != "list-nodes"]
+
 
 @pytest.mark.parametrize("verb", ["start --wait", "stop", "restart"])
 def test_each_is_tried_and_the_first_failure_counts(
     agent: ScriptedAgent, synodctl: Synodctl, verb: str
 ) -> None:
-    agent.answers(final(5, "no unit 'b.service'"), final(8, "no quorum"), final())
+    agent.answers(final(5, "no unit 'b.service'"), NO_SUGGESTION, final(8, "no quorum"), final())
     ran = synodctl(*verb.split(), "b", "a", "c", "a.service")
-    assert [one["params"]["unit"] for one in agent.heard] == ["b.service", "a.service", "c.service"]
+    assert units_of(agent.heard) == ["b.service", "a.service", "c.service"]
     assert (ran.status, ran.err) == (5, "synodctl: no unit 'b.service'\nsynodctl: a.service: no quorum\n")
 
 
@@ -26,9 +33,9 @@ def test_a_start_is_one_request_even_if_its_outcome_is_unknown(
 
 
 def test_after_a_refusal_each_unit_gets_its_own_request(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    agent.answers(final(12, "no unit 'b.service'"), final(5, "no unit 'b.service'"), final())
+    agent.answers(final(12, "no unit 'b.service'"), final(5, "no unit 'b.service'"), NO_SUGGESTION, final())
     ran = synodctl("start", "b", "a")
-    assert [one["params"]["unit"] for one in agent.heard[1:]] == ["b.service", "a.service"]
+    assert units_of(agent.heard[1:]) == ["b.service", "a.service"]
     assert (ran.status, ran.err) == (5, "synodctl: no unit 'b.service'\n")
 
 

@@ -123,7 +123,7 @@ def test_unknown_names_warn_with_their_place(tmp_path):
     put(tmp_path, f"{ETC}/synod.conf", "[Cluster]\nPorts=5\n[Other]\nPort=1\nnonsense\n")
     path = f"{tmp_path}/{ETC}/synod.conf"
     assert sorted(load_settings(tmp_path).warnings) == [
-        f"{path}:2: [Cluster] has no setting 'Ports=', ignoring",
+        f"{path}:2: [Cluster] has no setting 'Ports=' (did you mean Port=?), ignoring",
         f"{path}:4: unknown section [Other], ignoring",
         f"{path}:5: 'nonsense' has no '=', ignoring",
     ]

@@ -35,6 +35,11 @@ class AgentError(SynodError):
         self.status = status
 
 
+def status_of(error: SynodError) -> int:
+    """Return the exit status for an error, whether it is the agent's or the client's."""
+    return error.status if isinstance(error, AgentError) else error.exit_status
+
+
 class BadReplyError(SynodError):
     """The agent's reply to a query cannot be parsed. Nothing was changed."""
 

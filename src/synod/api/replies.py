@@ -402,6 +402,8 @@ class MemberStatus(ClusterStatus):
     log_moves: int
     """The number of migrations of the log."""
     generation: int
+    changed_properties: NotRequired[list[str]]
+    """The names of the properties that do not have their default."""
 
 
 class NonMemberStatus(TypedDict):

@@ -41,3 +41,9 @@ def is_node_name(text: str) -> bool:
 def is_ticket_name(text: str) -> bool:
     """Return whether the text can name a ticket: up to 63 letters, digits and ``_.:-``."""
     return _TICKET.fullmatch(text) is not None
+
+
+def prefix_length_hint(name: str) -> str:
+    """Return "; write -24 instead of /24" for an address unit with a slash in its name, else ""."""
+    found = re.match(r"synod-address@[^/]+/([0-9]{1,3})(?![0-9])", name)
+    return f"; write -{found[1]} instead of /{found[1]}" if found else ""

@@ -49,7 +49,7 @@ def _common(command: options.Command) -> options.Command:
     return options.data_options(options.quiet_option(with_requests))
 
 
-@click.group(no_args_is_help=False, context_settings=SETTINGS)
+@click.group(cls=names.VerbGroup, no_args_is_help=False, context_settings=SETTINGS)
 @_common
 @click.version_option(__version__, prog_name=PROGRAM, message="%(prog)s %(version)s")
 def fencectl() -> None:

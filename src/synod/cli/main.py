@@ -13,7 +13,9 @@ import click
 from click.shell_completion import CompletionItem
 
 from synod import __version__
+from synod.api.client import AgentError, status_of
 from synod.base.errors import SynodError
+from synod.cli.common.names import VerbGroup, with_suggestion
 from synod.cli.common.options import SETTINGS, OtherHost, data_options, request_options
 from synod.cli.common.program import run_and_exit, run_program
 from synod.cli.verbs import cluster, unit
@@ -215,7 +217,23 @@ GROUPS: Final = (
         ),
     ),
 )
-"""The sections of --help, in order. Every verb is in exactly one section."""
+"""The sections of --help and of the manual, in order. Every verb is in exactly one section."""
+
+EVERYDAY: Final = (
+    "init",
+    "join",
+    "edit",
+    "status",
+    "start",
+    "stop",
+    "restart",
+    "move",
+    "why",
+    "history",
+    "drain",
+    "undrain",
+)
+"""The verbs with which --help opens, in the order in which a new user meets them."""
 
 _OPTIONAL_PACKAGES: Final = {
     "synod.lab": "synod-lab",
@@ -224,7 +242,7 @@ _OPTIONAL_PACKAGES: Final = {
 """The packages of the modules that only some verbs import."""
 
 
-class Verbs(click.Group):
+class Verbs(VerbGroup):
     """The verbs, some of which are imported on demand."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -254,11 +272,20 @@ class Verbs(click.Group):
         verbs = [CompletionItem(name, help=self._summary(name)) for name in names]
         return verbs + click.Command.shell_complete(self, ctx, incomplete)
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the verbs by group, without importing any of them."""
-        for title, names in GROUPS:
+    def invoke(self, ctx: click.Context) -> object:
+        """Run the verb. An error about a mistyped unit or node gets a suggestion."""
+        try:
+            return super().invoke(ctx)
+        except SynodError as error:
+            raise AgentError(with_suggestion(error), status_of(error)) from error
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the everyday verbs, the others by group, and the options. This imports no verb."""
+        others = [(title, [name for name in names if name not in EVERYDAY]) for title, names in GROUPS]
+        for title, names in [("Everyday verbs", list(EVERYDAY)), *others]:
             with formatter.section(title):
                 formatter.write_dl([(name, self._summary(name)) for name in names])
+        click.Command.format_options(self, ctx, formatter)
 
     def _summary(self, name: str) -> str:
         command = self.commands.get(name)

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from synod.base.ids import UnitName, is_node_name, is_unit_name
+from synod.base.ids import UnitName, is_node_name, is_unit_name, prefix_length_hint
 from synod.config.finding import Finding, Severity, finding
 from synod.config.keys import (
     HOMES,
@@ -428,7 +428,7 @@ def _unit_name_problem(name: str) -> str:
     shown = name[:_SHOWN_MAX]
     if is_unit_name(f"{name}.service"):
         return f"'{shown}' is not a unit name; did you mean '{shown}.service'?"
-    return f"'{shown}' is not a unit name"
+    return f"'{shown}' is not a unit name{prefix_length_hint(name)}"
 
 
 def _suggest(key: str) -> str:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from synod.base.errors import ConfigError
+from synod.base.spelling import nearest
 from synod.base.usec import format_span
 from synod.config.dropins import follow, root_prefix
 from synod.config.load import host_below
@@ -135,7 +136,9 @@ def _check(settings: Settings, origins: Mapping[str, str]) -> None:
 def _unknown(assignment: Assignment) -> str:
     if assignment.section not in _SECTIONS:
         return f"unknown section [{assignment.section[:80]}]"
-    return f"[{assignment.section}] has no setting '{assignment.key[:80]}='"
+    meant = nearest(assignment.key, (key for section, key in _ROWS if section == assignment.section))
+    hint = f" (did you mean {meant}=?)" if meant else ""
+    return f"[{assignment.section}] has no setting '{assignment.key[:80]}='{hint}"
 
 
 def _is_there(path: Path) -> bool:

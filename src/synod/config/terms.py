@@ -10,7 +10,7 @@ import shlex
 from dataclasses import replace
 from typing import Final
 
-from synod.base.ids import UnitName, is_node_name, is_ticket_name
+from synod.base.ids import UnitName, is_node_name, is_ticket_name, prefix_length_hint
 from synod.base.usec import Usec
 from synod.config.specifiers import Host, expand
 from synod.config.values import parse_timeout
@@ -205,7 +205,8 @@ def parse_share(selector: str, unit: UnitName, count: str) -> Share | None:
         return None
     is_condition = any(sign in selector for sign in "=<>")
     if selector and not is_condition and not is_node_name(selector):
-        raise ValueError(f"'{selector[:_SHOWN_MAX]}' is neither a node name nor a condition")
+        hint = prefix_length_hint(f"{unit}/{selector}")
+        raise ValueError(f"'{selector[:_SHOWN_MAX]}' is neither a node name nor a condition{hint}")
     text = selector if is_condition else f"{NAME}={selector}"
     return Share(unit=unit, count=number, where=(parse_condition(text),) if selector else ())
 

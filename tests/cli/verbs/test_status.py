@@ -44,9 +44,21 @@ def test_the_nodes_without_a_hardware_watchdog_are_named(agent: ScriptedAgent, s
     nodes = [{"name": "a", "hardware_watchdog_usec": 10_000_000}, {"name": "w", "role": "witness"}]
     nodes += [{"name": name} for name in "bcdefghijk"]
     agent.answers(final(data=complete(Status, WELL | {"nodes": nodes, "hardware_watchdog": "inactive"})))
-    (line,) = (line for line in synodctl("status").out.splitlines() if "Hardware: " in line)
+    (line,) = (line for line in synodctl("status", "-v").out.splitlines() if "Hardware: " in line)
     assert "watchdog of 10s on a; no watchdog on b, c, d, e, f, g, h, i and 2 more;" in line
     assert "set RuntimeWatchdogSec=" in line
+
+
+def test_default_settings_are_shown_only_on_request(agent: ScriptedAgent, synodctl: Synodctl) -> None:
+    properties = {
+        "properties": {"Strategy": "minimal", "VotersMin": "3"},
+        "changed_properties": ["Strategy"],
+    }
+    agent.answers(final(data=complete(Status, WELL | properties)))
+    summary = synodctl("status").out.partition("\n\n")[0]
+    labels = [line.split()[0] for line in summary.splitlines()]
+    assert labels == ["Cluster:", "Health:", "Node:", "Leader:", "Strategy:"]
+    assert "VotersMin: 3" in synodctl("status", "--verbose").out
 
 
 def test_problems_are_red(agent: ScriptedAgent, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch) -> None:

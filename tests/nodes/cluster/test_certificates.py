@@ -48,6 +48,7 @@ def test_a_voter_and_a_satellite_renew_expired_certificates(new_lab: Cluster) ->
         cluster.wait(lambda node=node: is_renewed(cluster, node), f"{node} has renewed", 30)
         saved = load_identity(cluster.path(node, KEYS)).certificate_pem
         assert not renewal_due(saved, now)
-        assert f"valid until {validity(saved)[1]:%F}" in cluster.ok(node, "synodctl", "status")
+        shown = cluster.ok(node, "synodctl", "status", "--verbose", "--utc")
+        assert f"valid until {validity(saved)[1]:%F}" in shown
     join(cluster, "node3")
     assert cluster.invocation("node2", "db.service") == invocation

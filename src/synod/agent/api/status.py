@@ -15,6 +15,7 @@ from synod.engine.status import cluster as views
 from synod.engine.status.measurements import describe_measurements
 from synod.engine.status.quorum import describe_quorum
 from synod.loop.clock import now
+from synod.model.attributes import PROPERTIES, value_of
 
 
 @serves(methods.STATUS, in_degraded_mode=True)
@@ -62,4 +63,7 @@ async def _describe(agent: Agent, member: RunningMember) -> MemberStatus:
         "log": member.membership.log,
         "log_moves": member.membership.moves,
         "generation": member.membership.generation,
+        "changed_properties": [
+            name for name, values in PROPERTIES.items() if value_of(node.state.properties, name) != values[0]
+        ],
     }

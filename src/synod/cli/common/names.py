@@ -1,22 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Parses and validates the unit names, node names, addresses and time spans on the command line.
 
-Only the syntax is checked. The agent is queried for existing names only for shell completion. Source:
-systemctl(1), for unit names without a suffix.
+Only the syntax is checked. The agent is queried for existing names only for shell completion, and for a
+suggestion after an error. Source: systemctl(1), for unit names without a suffix.
 """
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 import click
 from click.shell_completion import CompletionItem
 
 from synod.api import methods
+from synod.api.client import status_of
 from synod.api.methods import Method, ReplyT
 from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
-from synod.base.ids import is_node_name, is_ticket_name, is_unit_name
+from synod.base.exits import ExitStatus
+from synod.base.ids import is_node_name, is_ticket_name, is_unit_name, prefix_length_hint
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.cli.common.client import query
 from synod.early.unit_names import UNIT_TYPES
@@ -26,8 +29,28 @@ COMPLETION_USEC: Final = Usec(2 * USEC_PER_SEC)
 """How long shell completion waits for the agent."""
 TIMEOUT_MAX: Final = parse_span("4w")
 
+_GIVEN: Final = "synod.names"
+"""The key in click's ``Context.meta`` of the names on the command line, each with whether it is a unit's."""
+_MAY_BE_MISTYPED: Final = (ExitStatus.NO_SUCH_UNIT, ExitStatus.UNSATISFIABLE, ExitStatus.REFUSED)
+
 _HOST = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?\.?")
 _BRACKETED = re.compile(r"\[([^\[\]]*)\](?::([0-9]+))?")
+
+
+class VerbGroup(click.Group):
+    """A command with verbs, which suggests one for a mistyped word."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Return the verb's name, its command and its arguments. Raises click.UsageError."""
+        verbs = self.list_commands(ctx)
+        if args[0] not in verbs and not args[0].startswith("-") and not ctx.resilient_parsing:
+            from synod.base.spelling import nearest  # a correct command starts faster without it
+
+            if meant := nearest(args[0], verbs):
+                ctx.fail(f"No such command '{args[0][:80]}'; did you mean {meant}?")
+        return super().resolve_command(ctx, args)
 
 
 class Unit(click.ParamType):
@@ -46,7 +69,8 @@ class Unit(click.ParamType):
 
         unit = value if value.rpartition(".")[2] in UNIT_TYPES else f"{value}.service"
         if not is_unit_name(unit):
-            self.fail(f"'{value[:80]}' is not a unit name", param, ctx)
+            self.fail(f"'{value[:80]}' is not a unit name{prefix_length_hint(value)}", param, ctx)
+        _note_given(ctx, unit, is_unit=True)
         root = Paths.from_environment().root
         if has_own_file(root, unit):
             return unit
@@ -69,6 +93,7 @@ class Node(click.ParamType):
         """Return the name unchanged, if it is valid."""
         if not is_node_name(value):
             self.fail(f"'{value[:80]}' is not a node name (a host name without its domain)", param, ctx)
+        _note_given(ctx, value, is_unit=False)
         return value
 
     def shell_complete(
@@ -150,6 +175,35 @@ class Span(click.ParamType):
         if not self._shortest <= span <= TIMEOUT_MAX:
             self.fail(f"'{value}' is not a time span above 0 and up to 4 weeks", param, ctx)
         return span
+
+
+def _note_given(ctx: click.Context | None, name: str, *, is_unit: bool) -> None:
+    if ctx is not None:
+        ctx.meta.setdefault(_GIVEN, {})[name] = is_unit
+
+
+def with_suggestion(error: SynodError) -> str:
+    """Return an error's text, and what was probably meant by a name on the command line that it quotes."""
+    text, given = str(error), click.get_current_context().meta.get(_GIVEN, {})
+    if status_of(error) in _MAY_BE_MISTYPED:
+        for name, is_unit in given.items():
+            with suppress(SynodError):
+                if f"'{name}'" in text and (suggestion := _suggestion(name, is_unit=is_unit)):
+                    return f"{text}; {suggestion}"
+    return text
+
+
+def _suggestion(name: str, *, is_unit: bool) -> str:
+    from synod.base.spelling import nearest
+
+    known = [row["name"] for row in query(methods.LIST_NODES, NoParams(), COMPLETION_USEC)]
+    if is_unit:
+        nodes = known
+        known = [row["unit"] for row in query(methods.LIST_UNITS, NoParams(), COMPLETION_USEC)]
+        if name not in known and (node := name.removesuffix(".service")) in nodes:
+            return f"{node} is a node, see: synodctl list-nodes"
+    meant = "" if name in known else nearest(name, known)
+    return meant and f"did you mean {meant}?"
 
 
 def parse_address(text: str) -> tuple[str, int | None]:

@@ -10,7 +10,7 @@ from typing import Any, Final, NoReturn
 
 import click
 
-from synod.api.client import AgentError
+from synod.api.client import status_of
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.cli.common import output
@@ -55,12 +55,9 @@ def run_program(program: str, dispatch: Dispatch, arguments: Sequence[str]) -> i
         return ExitStatus.FAILURE
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
-    except AgentError as error:
-        print_error(str(error))
-        return error.status
     except SynodError as error:
         print_error(str(error))
-        return error.exit_status
+        return status_of(error)
     except OSError as error:  # not handled by the agent client or by the code that read a file
         reason = error.strerror or str(error)
         # Python 3.14 keeps the data of a failed write in the buffer, so the exit would report it again.

@@ -175,7 +175,8 @@ def join(
 @pass_session
 def remove(session: Session, node: str) -> None:
     """Remove a node that has left, is off or was fenced; its certificate is no longer accepted."""
-    session.change(methods.REMOVE, NodeParams(node=node))
+    if not session.change(methods.REMOVE, NodeParams(node=node)).text:
+        session.output.note(f"Removed {node} from the cluster.")
 
 
 @click.command()
@@ -237,7 +238,8 @@ def drain(session: Session, node: str, wait: bool) -> None:
 @pass_session
 def undrain(session: Session, node: str) -> None:
     """Let a drained node run units again."""
-    session.change(methods.UNDRAIN, NodeParams(node=node))
+    if not session.change(methods.UNDRAIN, NodeParams(node=node)).text:
+        session.output.note(f"{node} may run units again.")
 
 
 @click.command()
@@ -246,7 +248,8 @@ def undrain(session: Session, node: str) -> None:
 def pause(session: Session) -> None:
     """Suspend automatic starts, stops, moves and recovery in the whole cluster."""
     session.output.is_verbose = True
-    session.change(methods.PAUSE)
+    if not session.change(methods.PAUSE).text:
+        session.output.note("The cluster is paused; to end that, run: synodctl resume")
 
 
 @click.command()
@@ -254,7 +257,8 @@ def pause(session: Session) -> None:
 @pass_session
 def resume(session: Session) -> None:
     """End a pause, and recover the units that went down during it."""
-    session.change(methods.RESUME)
+    if not session.change(methods.RESUME).text:
+        session.output.note("The cluster is no longer paused.")
 
 
 @click.command()

@@ -12,6 +12,7 @@ from typing import Final
 import click
 
 from synod.base.errors import IndefiniteError, SynodError, UsageError
+from synod.cli.common.names import VerbGroup
 from synod.cli.common.options import Session, json_option, pass_session, quiet_option
 from synod.cli.common.unprivileged import password_agent
 from synod.client import BlockingClient, BlockingGroup, Change, Message
@@ -21,7 +22,7 @@ from synod.net.group_frames import MESSAGE_BYTES_MAX
 _READ_BYTES: Final = 64 << 10
 
 
-@click.group(no_args_is_help=False)
+@click.group(no_args_is_help=False, cls=VerbGroup)
 def group() -> None:
     """Send lines to a process group, or print its messages."""
 

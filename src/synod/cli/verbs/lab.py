@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from synod.base.errors import SynodError
+from synod.cli.common.names import VerbGroup
 from synod.cli.common.output import Output
 from synod.lab import remains, sources, state
 from synod.lab.cluster import Lab
@@ -18,7 +19,7 @@ _PASS_THROUGH = {"ignore_unknown_options": True, "allow_interspersed_args": Fals
 _name = click.option("--name", default="synod", envvar="SYNOD_LAB", show_default=True, help="Lab name.")
 
 
-@click.group()
+@click.group(cls=VerbGroup)
 def lab() -> None:
     """Manage test clusters on this machine.
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from synod.base.errors import LostError
+from synod.cli.common.names import VerbGroup
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.cli.verbs.migrate import migrate
 from synod.host.paths import Paths
@@ -19,7 +20,7 @@ from synod.log.wal.wal import FILE
 file_argument = click.argument("file", required=False, metavar="[FILE]", type=click.Path(path_type=Path))
 
 
-@click.group()
+@click.group(cls=VerbGroup)
 def log() -> None:
     """Inspect the cluster's log, or migrate it to or from etcd."""
 

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 import click
 
 from synod.api import methods
-from synod.api.client import AgentError
+from synod.api.client import AgentError, status_of
 from synod.api.methods import Method
 from synod.api.parameters import (
     AdoptParams,
@@ -25,7 +25,7 @@ from synod.api.replies import UnitBounds, UnitInfo, is_shared
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.usec import Usec, format_span
-from synod.cli.common.names import Node, Unit
+from synod.cli.common.names import Node, Unit, with_suggestion
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.common.output import error as print_error
@@ -112,9 +112,12 @@ def start(session: Session, units: tuple[str, ...], wait: bool) -> int:
 @pass_session
 def stop(session: Session, units: tuple[str, ...], wait: bool) -> int:
     """Stop every instance of units, after the units that depend on them."""
-    return _change_each(
+    status = _change_each(
         session, methods.STOP, [JobParams(unit=unit, wait=wait) for unit in units], waits=wait
     )
+    if wait and not status:  # or else the last line would be what the stop has waited for
+        session.output.note(f"Stopped {', '.join(dict.fromkeys(units))}.")
+    return status
 
 
 @click.command()
@@ -144,8 +147,9 @@ def _change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT
         try:
             session.change(method, params, waits_for_units=waits)
         except (AgentError, IndefiniteError, NoAgentError, TimedOutError) as error:
-            print_error(str(error) if len(jobs) == 1 or unit in str(error) else f"{unit}: {error}")
-            status = status or (error.status if isinstance(error, AgentError) else error.exit_status)
+            text = with_suggestion(error)
+            print_error(text if len(jobs) == 1 or unit in text else f"{unit}: {text}")
+            status = status or status_of(error)
     return status
 
 

@@ -68,7 +68,9 @@ def why(session: Session, unit: str, node: str | None, when: str | None) -> None
         session.output.data({**answer, "counterfactual": data, "proved": least.is_proved})
         return
     session.output.line(condensed(answer["text"]))
-    if said := as_sentence(least, node, is_past=when is not None):
+    # To move a unit that runs, the least change may be the removal of a rule that protects its data.
+    is_wanted = node is not None or not any(row["placed"] for row in nodes.values())
+    if is_wanted and (said := as_sentence(least, node, is_past=when is not None)):
         session.output.line(said)
     rows = [_node_row(name, row) for name, row in nodes.items()]
     if rows:

@@ -23,7 +23,7 @@ from tests.paths import GOLDEN
 LAST_REPLY, NEXT_REPLY = 1798844964962257, 1798844967283918
 """The outage that the client saw."""
 PAGE_EVENTS = 4
-LISTS = {"list-nodes": list[NodeInfo], "list-dependencies": list[UnitDependencies]}
+LISTS = {"list-nodes": list[NodeInfo], "list-dependencies": list[UnitDependencies], "list-units": list}
 
 
 class Recording:
@@ -48,7 +48,7 @@ class Recording:
         method, params = self.agent.heard[-1]["method"], self.agent.heard[-1]["params"]
         reply = {"journal": self._journal, "history": self._history}.get(method)
         connection.sendall(
-            reply(**params) if reply else final(data=complete(LISTS[method], self.data[method]))
+            reply(**params) if reply else final(data=complete(LISTS[method], self.data.get(method, [])))
         )
 
     def _history(self, before: list[int] | None = None, since: int = 0, **_: object) -> bytes:

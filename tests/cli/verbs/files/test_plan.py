@@ -143,6 +143,22 @@ def test_a_unit_that_is_left_alone(waiting: ScriptedAgent, synodctl: Synodctl, r
     assert "it is not annotated" in ran.out
 
 
+def test_a_directory_stands_for_its_units(
+    waiting: ScriptedAgent, synodctl: Synodctl, tmp_path: Path
+) -> None:
+    folder = tmp_path / "site"
+    (folder / "db.service.d").mkdir(parents=True)
+    for name in ("README.md", "nginx.conf"):
+        (folder / name).write_text("not a unit\n")
+    assert synodctl("plan", str(folder)).status == 2
+    files = {"db.service.d/cluster.conf": "[X-Synod]\n", "new.service": "[Service]\nExecStart=/bin/true\n"}
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    ran = synodctl("plan", str(folder))
+    assert "new.service" in ran.out
+    assert ran == synodctl("plan", *(str(folder / name) for name in files))
+
+
 def test_a_file_that_is_none(waiting: ScriptedAgent, synodctl: Synodctl) -> None:
     ran = synodctl("plan", "ghost.service")
     assert (ran.status, ran.out, ran.err) == (2, "", "synodctl: 'ghost.service' is not a file\n")

@@ -20,7 +20,7 @@ def test_the_origin_of_a_value_is_named_and_the_output_reads_back(root: Path, sy
     file.write_text("[Cluster]\nPort=9000\nPrt=1\n[Agent]\nLogLevel=debug\n")
     ran = synodctl("cat-config")
     assert f"# {file}:2\nPort=9000\n" in ran.out
-    assert ran.err == f"{file}:3: [Cluster] has no setting 'Prt=', ignoring\n"
+    assert ran.err == f"{file}:3: [Cluster] has no setting 'Prt=' (did you mean Port=?), ignoring\n"
     before = load_settings(root).settings
     file.write_text(ran.out)
     assert load_settings(root).settings == before

@@ -29,7 +29,7 @@ from synod.model.rows import Row, file_errors
 
 
 @click.command()
-@click.argument("files", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
+@click.argument("given", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
 @click.option("--all-nodes", is_flag=True, help="Install the files on every node that runs units.")
 @click.option("--dry-run", is_flag=True, help="Change nothing; exit with 10 if something would change.")
 @click.option("--force", is_flag=True, help="Annotate a unit although an absent node may start it.")
@@ -39,7 +39,7 @@ from synod.model.rows import Row, file_errors
 @pass_session
 def apply(
     session: Session,
-    files: tuple[Path, ...],
+    given: tuple[Path, ...],
     plan_id: str | None,
     *,
     all_nodes: bool,
@@ -47,6 +47,7 @@ def apply(
     force: bool,
 ) -> int:
     """Install unit files on this node or on all nodes, and reload systemd."""
+    files = checks.expand(given)
     for path in files:
         checks.require_public(path)
         checks.require_no_hidden_password(path)

@@ -20,6 +20,7 @@ from typing import Final
 from synod.api import methods
 from synod.api.parameters import NoParams
 from synod.base.errors import ConfigError, RefusedError, SynodError, UsageError
+from synod.base.ids import is_unit_name
 from synod.cli.common.client import query
 from synod.config.edits import subject
 from synod.config.finding import Severity
@@ -42,6 +43,23 @@ PROGRAM_SEC: Final = 90
 def name_of(path: Path) -> str:
     """Return the name under which a file is installed: ``UNIT`` or ``UNIT.d/NAME.conf``."""
     return f"{path.absolute().parent.name}/{path.name}" if path.suffix == ".conf" else path.name
+
+
+def expand(given: Sequence[Path]) -> list[Path]:
+    """Replace each directory by the unit files and drop-ins in it. Raises UsageError if it has none."""
+    files = []
+    for path in given:
+        if not path.is_dir():
+            files.append(path)
+            continue
+        inside = sorted(one for one in (*path.iterdir(), *path.glob("*.d/*.conf")) if one.is_file())
+        # A file of Synod's own units is kept, so that read() refuses it with the reason.
+        stems = {one: stem_of(name_of(one)) for one in inside}
+        found = [one for one, stem in stems.items() if is_unit_name(stem) or not name_problem(name_of(one))]
+        if not found:
+            raise UsageError(f"'{path}' has neither a unit file nor a drop-in UNIT.d/NAME.conf")
+        files += found
+    return files
 
 
 def read(files: Sequence[Path]) -> dict[str, bytes]:

@@ -30,6 +30,8 @@ from synod.planner.whatif.rollout import Action, Outcome, roll_out
 
 COLUMNS: Final = ("UNIT", "ACTION", "FROM", "TO", "DOWN", "REASON")
 GRAIN_USEC: Final = 10 * USEC_PER_MSEC
+KEYS_MAX: Final = 2
+"""More changed settings, as in any new file, are only counted. --json names them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,12 +78,13 @@ def propose(
 
 
 @click.command()
-@click.argument("files", nargs=-1, metavar="[FILE]...", type=click.Path(path_type=Path))
+@click.argument("given", nargs=-1, metavar="[FILE]...", type=click.Path(path_type=Path))
 @request_options
 @data_options
 @pass_session
-def plan(session: Session, files: tuple[Path, ...]) -> int:
+def plan(session: Session, given: tuple[Path, ...]) -> int:
     """Show which units would start, stop or move if the unit files were installed."""
+    files = checks.expand(given)
     contents = checks.read(files)
     with checks.unit_files(files) as units:
         found = propose(session, contents, units)
@@ -172,4 +175,5 @@ def _words(down: Span | None) -> str:
 
 def _reason(text: str, changed: Sequence[str]) -> str:
     """Append the changed systemd settings to the reason. Such a change never causes a restart."""
-    return f"{text}; {', '.join(changed)}: in effect from the next start at the latest" if changed else text
+    keys = ", ".join(changed) if len(changed) <= KEYS_MAX else f"{len(changed)} changed settings"
+    return f"{text}; {keys}: in effect from the next start at the latest" if changed else text

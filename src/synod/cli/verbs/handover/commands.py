@@ -13,6 +13,7 @@ from synod.api.parameters import AttributeParams, JobParams, NoParams
 from synod.api.problems import require_member
 from synod.api.replies import MemberStatus
 from synod.base.errors import RefusedError, UsageError
+from synod.cli.common.names import VerbGroup
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.handover import programs
 from synod.cli.verbs.handover.programs import PACEMAKER
@@ -30,7 +31,7 @@ _daemon_option = click.option(
 )
 
 
-@click.group()
+@click.group(cls=VerbGroup)
 def handover() -> None:
     """Adopt the resources that Pacemaker runs, without a restart."""
 

@@ -9,6 +9,7 @@ import click
 
 from synod.base.errors import ConfigError
 from synod.base.ids import is_node_name
+from synod.cli.common.names import VerbGroup
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.cli.verbs.imports.output import deliver, remark
 from synod.importers.cib.load import Loaded, load_file
@@ -33,7 +34,7 @@ _COROSYNC_FILE: Final = "etc/corosync/corosync.conf"
 _BOOTH_FILE: Final = "etc/booth/booth.conf"
 
 
-@click.group("import")
+@click.group("import", cls=VerbGroup)
 def take_over() -> None:
     """Import the configuration of another cluster manager."""
 

@@ -7,7 +7,7 @@ import click
 
 from synod.api import methods
 from synod.api.parameters import ForceParams, LifetimeParams, SiteInitParams, SiteJoinParams, SiteParams
-from synod.cli.common.names import Address, Site, Span
+from synod.cli.common.names import Address, Site, Span, VerbGroup
 from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.cluster import read_token, token_file_option
 from synod.cli.verbs.sites.push import PUSH_COMMANDS
@@ -17,7 +17,7 @@ _name = click.option(
 )
 
 
-@click.group(commands=PUSH_COMMANDS)
+@click.group(commands=PUSH_COMMANDS, cls=VerbGroup)
 def site() -> None:
     """Link this cluster to other clusters, so that tickets fail over between them."""
 

@@ -15,7 +15,7 @@ from synod.api.parameters import (
     TicketSettings,
 )
 from synod.api.replies import SharedTicket, TicketInfo, is_shared
-from synod.cli.common.names import Site, Span, Ticket
+from synod.cli.common.names import Site, Span, Ticket, VerbGroup
 from synod.cli.common.options import Command, Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.cli.verbs.unit import UNKNOWN, span
@@ -63,7 +63,7 @@ def _settings(command: Command) -> Command:
     return command
 
 
-@click.group()
+@click.group(cls=VerbGroup)
 def ticket() -> None:
     """Grant, revoke or move a ticket, which units with Ticket= need in order to run."""
 

@@ -3,7 +3,6 @@
 
 from collections import Counter
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from functools import partial
 from typing import Final
 
@@ -11,6 +10,7 @@ import click
 
 from synod.api import methods, problems
 from synod.api.client import AgentError
+from synod.api.dates import format_date
 from synod.api.parameters import UnitParams
 from synod.api.problems import Problem
 from synod.api.reasons import without_subject
@@ -18,7 +18,6 @@ from synod.api.replies import InhibitorInfo, MemberStatus, NodeInfo, Status, Uni
 from synod.api.wire import Reply
 from synod.base.errors import NotConfiguredError, NotQuorateError
 from synod.base.exits import ExitStatus
-from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
@@ -146,34 +145,34 @@ def _print_local(output: Output, rows: list[UnitInfo]) -> None:
 
 
 def _print_summary(output: Output, data: MemberStatus, health: str, *, is_brief: bool) -> None:
-    refused = [f"{kind} {count}" for kind, count in data["refused"].items() if count]
-    expiry = datetime.fromtimestamp(data["certificate_expires"] / USEC_PER_SEC, UTC)
-    brief = (
+    fields: list[tuple[str, object]] = [
         ("Cluster", f"{data['cluster']} ({data['cluster_id']})"),
         ("Health", health),
         ("Node", data["node"]),
         ("Leader", data["leader"] if data["quorate"] else UNKNOWN),
-    )
-    output.fields(
-        brief
-        if is_brief
-        else (
-            *brief,
-            ("Quorate", data["quorate"]),
-            ("Voters", data["voters"]),
-            *_tier_fields(data),
-            ("Watchdog", _watchdog(data)),
-            ("Hardware", _hardware_watchdogs(data)),
-            *data["properties"].items(),
-            (
-                "Log",
-                f"{data['log']}, term {data['term']}, applied up to {data['applied_index']}",
-            ),
-            ("Version", data["version"]),
-            *([("Refused", ", ".join(refused))] if refused else []),
-            ("Certificate", f"valid until {expiry:%F}"),
-        )
-    )
+    ]
+    if not is_brief:
+        details = _details(data)
+        fields += [(label, value) for label, value, is_notable in details if is_notable or output.is_verbose]
+    output.fields(fields)
+
+
+def _details(data: MemberStatus) -> list[tuple[str, object, bool]]:
+    """Return each label, its value, and whether that is unusual enough to be shown without --verbose."""
+    refused = ", ".join(f"{kind} {count}" for kind, count in data["refused"].items() if count)
+    changed = data.get("changed_properties", list(data["properties"]))
+    return [
+        ("Quorate", data["quorate"], not data["quorate"]),
+        ("Voters", data["voters"], not data["quorate"]),
+        *((label, value, True) for label, value in _tier_fields(data)),
+        ("Watchdog", _watchdog(data), data["watchdog"] == "missing"),
+        ("Hardware", _hardware_watchdogs(data), False),
+        *((name, value, name in changed) for name, value in data["properties"].items()),
+        ("Log", f"{data['log']}, term {data['term']}, applied up to {data['applied_index']}", False),
+        ("Version", data["version"], False),
+        ("Refused", refused, bool(refused)),
+        ("Certificate", f"valid until {format_date(data['certificate_expires'])}", False),
+    ]
 
 
 def _tier_fields(data: MemberStatus) -> list[tuple[str, object]]:
