@@ -128,7 +128,9 @@ class Daemon:
         self._installer = Installer(paths, self._unit_monitor, is_refusing=settings.accept_files == "no")
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
-        self._events = EventService(paths, settings.history_usec)
+        self._events = EventService(
+            paths, settings.history_usec, shares_output=settings.accept_files != "no"
+        )
         self._dispatcher = Dispatcher(self, self._events, LockService(self._gate_files.locks))
         self.control = ControlServer(
             paths.agent_socket, self._dispatcher.waiters.ask, self._dispatcher.ask, self._dispatcher.gone

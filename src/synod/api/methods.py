@@ -217,6 +217,7 @@ EVENTS: Final = Method("events", parameters.CursorParams, replies.EventBatch, Ac
 """A stream."""
 HISTORY: Final = Method("history", parameters.HistoryParams, replies.History, Access.ANYONE)
 JOURNAL: Final = Method("journal", parameters.DiagnosticParams, replies.Collected)
+UNIT_LOG: Final = Method("unit-log", parameters.UnitLogParams, replies.Collected)
 REPORT: Final = Method("report", parameters.DiagnosticParams, replies.Collected)
 INHIBIT: Final = Method(
     "inhibit", parameters.InhibitParams, str | replies.LimitExceeded, Access.BUS, inhibit_recovery

@@ -14,6 +14,9 @@ from synod.base.ids import is_node_name, is_ticket_name, is_unit_name
 
 TicketOperation = Literal["grant", "revoke", "move", "standby", "activate"]
 
+LOG_LINES_MAX: Final = 5000
+"""The most lines of a unit that a node returns at once. They must fit into a reply to another node."""
+
 _TEXT: Final = text("a string")
 _NUMBER: Final = number("a number from 0 to 2^63 - 2", range((1 << 63) - 1))
 """SQLite and the log hold 2^63 - 1, which the history uses for "no end"."""
@@ -389,6 +392,13 @@ class HistoryParams(PeriodParams):
 
 class DiagnosticParams(NodeParams, PeriodParams, UnitsParams):
     """The period is on the clock of the node that is read. A report ignores the units."""
+
+
+class UnitLogParams(NodeParams, PeriodParams, UnitParams):
+    """The last ``lines`` entries of the period, or the first ones from the entry with the ``cursor`` on."""
+
+    lines: Annotated[int, number(f"a number from 1 to {LOG_LINES_MAX}", range(1, LOG_LINES_MAX + 1))]
+    cursor: NotRequired[Printable]
 
 
 # Applications

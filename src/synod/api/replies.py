@@ -690,7 +690,7 @@ class LimitExceeded(TypedDict):
 
 
 class Collected(TypedDict):
-    """The reply to ``journal`` and ``report``."""
+    """The reply to ``journal``, ``unit-log`` and ``report``."""
 
     data: str
     """Compressed, in base64."""

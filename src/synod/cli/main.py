@@ -31,6 +31,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.status.monitor:monitor",
         "Print the events of the cluster as they happen, until interrupted.",
     ),
+    "logs": ("synod.cli.verbs.history.logs:logs", "Show the journal of a unit, merged from all nodes."),
     "history": (
         "synod.cli.verbs.history.listing:history",
         "Show past events with their times, their causes, and who asked.",
@@ -177,7 +178,10 @@ GROUPS: Final = (
         "Inspection",
         ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds", "quorum"),
     ),
-    ("Problems", ("monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed")),
+    (
+        "Problems",
+        ("logs", "monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed"),
+    ),
     ("Analysis", ("list-dependencies", "dot", "critical-chain", "plot")),
     ("Units", ("start", "stop", "restart", "move", "rebalance", "adopt")),
     (
@@ -229,7 +233,7 @@ EVERYDAY: Final = (
     "restart",
     "move",
     "why",
-    "history",
+    "logs",
     "drain",
     "undrain",
 )

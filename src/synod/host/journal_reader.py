@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Reads what Synod's services, and PID 1 about given units, have written to this machine's journal.
+"""Reads this machine's journal: what Synod and PID 1 have written, or all entries of one unit.
 
-The output of the units themselves and of resource agents is left out, because it may contain secrets.
+The output of units and of resource agents may contain secrets, so only read_unit_log() returns it.
 Source: journalctl(1), systemd.journal-fields(7).
 """
 
@@ -25,6 +25,17 @@ SERVICES: Final = (
 )
 _QUOTES_A_FILE: Final = b'"CONFIG_FILE"'
 """PID 1's complaints about a line of a unit file have this field, and may repeat the line."""
+_UNIT_LOG_FIELDS: Final = (
+    "MESSAGE",
+    "PRIORITY",
+    "SYSLOG_IDENTIFIER",
+    "_COMM",
+    "_PID",
+    "_SYSTEMD_INVOCATION_ID",
+    "INVOCATION_ID",
+    "EXIT_STATUS",
+    "UNIT_RESULT",
+)
 
 
 def read_entries(since: int, until: int, units: Sequence[str]) -> bytes:
@@ -34,11 +45,29 @@ def read_entries(since: int, until: int, units: Sequence[str]) -> bytes:
     """
     # In reverse order, --lines counts from the end of the period.
     argv = ["journalctl", "--quiet", "--output=json", "--reverse", f"--lines={ENTRIES_MAX}"]
-    argv += [f"--since=@{since // USEC_PER_SEC}"] if since else []
-    argv += [f"--until=@{until // USEC_PER_SEC + 1}"] if until else []
+    argv += _period(since, until)
     argv += [*(f"_SYSTEMD_UNIT={name}" for name in SERVICES), "+", "_PID=1"]
     lines = run_at_low_priority([*argv, *(f"UNIT={name}" for name in (*SERVICES, *units))], READ_SEC)
     return b"".join(line for line in reversed(lines.splitlines(keepends=True)) if _QUOTES_A_FILE not in line)
+
+
+def read_unit_log(unit: str, since: int, until: int, lines: int, cursor: str) -> bytes:
+    """Return the entries of ``journalctl --unit`` as read_entries() does. Blocks, and raises SynodError.
+
+    These are the last ``lines`` of the period or, with a cursor, the first ones from that entry on.
+    A field of more than 4,096 bytes is null.
+    """
+    argv = ["journalctl", "--quiet", "--output=json", f"--output-fields={','.join(_UNIT_LOG_FIELDS)}"]
+    argv += [f"--unit={unit}", f"--lines={lines}"]
+    if cursor:
+        return run_at_low_priority([*argv, f"--cursor={cursor}"], READ_SEC)
+    found = run_at_low_priority([*argv, "--reverse", *_period(since, until)], READ_SEC)
+    return b"".join(reversed(found.splitlines(keepends=True)))
+
+
+def _period(since: int, until: int) -> list[str]:
+    begin = [f"--since=@{since // USEC_PER_SEC}"] if since else []
+    return [*begin, f"--until=@{until // USEC_PER_SEC + 1}"] if until else begin
 
 
 def run_at_low_priority(argv: Sequence[str], timeout_sec: float) -> bytes:

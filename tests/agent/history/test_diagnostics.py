@@ -35,11 +35,29 @@ async def test_only_a_member_that_administers_gets_as_far_as_its_arguments(
 ) -> None:
     a, b = new_identity("a"), new_identity("b")
     server = streams(b, new_identity("a") if other_key == "client" else a, 1, role)
-    Diagnostics("b", Calls(b, server))
+    Diagnostics("b", Calls(b, server), shares_output=True)
     server.start(LOOPBACK, 0)
     try:
         client = streams(a, new_identity("b") if other_key == "server" else b, server.pool.server.port)
+        asking = Diagnostics("a", Calls(a, client), shares_output=True)
         with pytest.raises(SynodError, match=error):
-            await Diagnostics("a", Calls(a, client)).fetch("journal", {"node": "b", "units": ["no unit"]})
+            await asking.fetch("journal", {"node": "b", "units": ["no unit"]})
+    finally:
+        await server.stop()
+
+
+@pytest.mark.parametrize(
+    ("role", "shares_output", "error"),
+    [("voter", True, "0 is not a"), ("voter", False, "AcceptFiles=no"), ("satellite", True, "may not read")],
+)
+async def test_who_gets_the_output_of_a_unit(role: str, error: str, *, shares_output: bool) -> None:
+    a, b = new_identity("a"), new_identity("b")
+    server = streams(b, a, 1, role)
+    Diagnostics("b", Calls(b, server), shares_output=shares_output)
+    server.start(LOOPBACK, 0)
+    try:
+        asking = Diagnostics("a", Calls(a, streams(a, b, server.pool.server.port)), shares_output=True)
+        with pytest.raises(SynodError, match=error):
+            await asking.fetch_unit_log({"node": "b", "unit": "db.service", "lines": 0})
     finally:
         await server.stop()

@@ -111,7 +111,9 @@ def test_failed_units_as_json_without_a_mode(agent: ScriptedAgent, synodctl: Syn
 def test_status_of_a_unit(agent: ScriptedAgent, synodctl: Synodctl, health: str, status: int) -> None:
     agent.answers(final(data=complete(UnitDetails, FAILED | {"health": health})))
     ran = synodctl("status", "db")
-    assert (ran.status, ran.out.splitlines()[-1].split()[:2]) == (status, ["b", "failed"])
+    _, table, cause = ran.out.split("\n\n")
+    assert (ran.status, table.splitlines()[-1].split()[:2]) == (status, ["b", "failed"])
+    assert cause.startswith("Cannot read the journal of db.service on b: ")
 
 
 @pytest.mark.parametrize(

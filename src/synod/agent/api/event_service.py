@@ -17,6 +17,7 @@ from synod.api.parameters import (
     FencingAcknowledgmentParams,
     HistoryParams,
     InhibitParams,
+    UnitLogParams,
 )
 from synod.api.replies import Collected, EventBatch, History, LimitExceeded
 from synod.api.wire import Reply
@@ -36,8 +37,8 @@ CATCH_UP_SEC: Final = 10.0
 class EventService:
     """The agent's side of synod-events(7) and synod-history(7)."""
 
-    def __init__(self, paths: Paths, history_usec: int) -> None:
-        self._history_usec = history_usec
+    def __init__(self, paths: Paths, history_usec: int, *, shares_output: bool) -> None:
+        self._history_usec, self._shares_output = history_usec, shares_output
         self._paths = paths
         self._holders: HolderWatch | None = None
 
@@ -52,7 +53,7 @@ class EventService:
         self._member, self._holders = member, HolderWatch(node.view, member.ask, paths.inhibitors)
         node.apply_entry = self._events.apply_entry
         self._history = HistoryService(node, self._events, member.calls, paths.history, self._history_usec)
-        self._diagnostics = Diagnostics(node.view.me, member.calls)
+        self._diagnostics = Diagnostics(node.view.me, member.calls, shares_output=self._shares_output)
         member.run_until_stopped(self._history.run())
         member.observe(self._notice)
 
@@ -80,6 +81,12 @@ class EventService:
         """Fetch entries from the journal of any node."""
         call.agent.require_member()
         return await self._diagnostics.fetch(methods.JOURNAL.name, params)
+
+    @serves(methods.UNIT_LOG)
+    async def unit_log(self, call: Call, params: UnitLogParams) -> Collected:
+        """Fetch the entries of a unit from the journal of any node."""
+        call.agent.require_member()
+        return await self._diagnostics.fetch_unit_log(params)
 
     @serves(methods.REPORT)
     async def report(self, call: Call, params: DiagnosticParams) -> Collected:

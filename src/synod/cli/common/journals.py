@@ -13,6 +13,7 @@ from synod.api.client import BAD_REPLY, BadReplyError
 from synod.api.methods import Method
 from synod.api.parameters import DiagnosticParams
 from synod.api.replies import Collected
+from synod.api.validation import ParamsT
 from synod.cli.common.client import CHANGE_USEC, query
 from synod.cli.common.options import Session
 
@@ -34,16 +35,19 @@ class NodeJournal:
 def read_journal(session: Session, node: str, since: int, until: int, units: Sequence[str]) -> NodeJournal:
     """Return host.journal_reader.read_entries() of a node; the times are on its clock. Raises SynodError."""
     params = DiagnosticParams(node=node, since=since, until=until, units=units)
-    data, offset, error = fetch(session, methods.JOURNAL, params)
+    return read_entries(session, methods.JOURNAL, params)
+
+
+def read_entries(session: Session, method: Method[ParamsT, Collected], params: ParamsT) -> NodeJournal:
+    """Return the result of a method that reads a journal. Raises SynodError."""
+    data, offset, error = fetch(session, method, params)
     try:
         return NodeJournal([dict(json.loads(line)) for line in data.splitlines()], offset, error)
     except (ValueError, TypeError):
         raise BadReplyError(BAD_REPLY) from None
 
 
-def fetch(
-    session: Session, method: Method[DiagnosticParams, Collected], params: DiagnosticParams
-) -> tuple[bytes, int, int]:
+def fetch(session: Session, method: Method[ParamsT, Collected], params: ParamsT) -> tuple[bytes, int, int]:
     """Return the expanded data, the clock's offset and its error. Raises SynodError. Threads may call it."""
     reply = query(method, params, session.timeout_usec or CHANGE_USEC)
     try:

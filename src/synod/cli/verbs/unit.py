@@ -39,6 +39,7 @@ UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
 UNKNOWN = "unknown"
 LOCAL_ONLY = "state on this node only; the cluster's state is unknown"
 _LOCAL_PROPERTIES: Final = ("unit", "desired", "instances", "placed_on", "reason", "failed")
+_MAY_HAVE_A_CAUSE: Final = (ExitStatus.FAILURE, ExitStatus.UNSATISFIABLE)
 
 Rows = list[UnitInfo]
 _JobT = TypeVar("_JobT", bound=JobParams)
@@ -142,7 +143,7 @@ def restart(session: Session, units: tuple[str, ...], wait: bool, rolling: bool)
 
 def _change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT], *, waits: bool) -> int:
     """Send a request for each unit in turn, also after a failure; return the status of the first failure."""
-    status = 0
+    status, failed = 0, []
     for unit, params in {job["unit"]: job for job in jobs}.items():
         try:
             session.change(method, params, waits_for_units=waits)
@@ -150,6 +151,11 @@ def _change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT
             text = with_suggestion(error)
             print_error(text if len(jobs) == 1 or unit in text else f"{unit}: {text}")
             status = status or status_of(error)
+            failed += [unit] if waits and status_of(error) in _MAY_HAVE_A_CAUSE else []
+    if failed:
+        from synod.cli.common.unit_log import print_causes  # a success is faster without it
+
+        print_causes(failed[0], session.output.warning)
     return status
 
 

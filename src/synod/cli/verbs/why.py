@@ -20,6 +20,7 @@ from synod.base.errors import NoSuchObjectError, NotQuorateError
 from synod.base.ids import NodeName, UnitName
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, request_options
+from synod.cli.common.unit_log import print_causes
 from synod.cli.verbs.past_state import recall
 from synod.cli.verbs.unit import unit_argument
 from synod.model.attributes import format_score
@@ -76,6 +77,8 @@ def why(session: Session, unit: str, node: str | None, when: str | None) -> None
     if rows:
         session.output.line("")
         session.output.table(("NODE", "SCORE", "PLACED", "REASONS"), rows, "node")
+        if when is None:
+            print_causes(unit, session.output.line)
 
 
 def _print_without_quorum(session: Session, unit: str, text: str) -> None:

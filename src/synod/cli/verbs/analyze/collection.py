@@ -13,6 +13,7 @@ from synod.base.errors import NoSuchObjectError, NotPermittedError, SynodError
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.journals import NodeJournal, read_journal
 from synod.cli.common.options import Session
+from synod.cli.common.unit_log import ABSENT
 from synod.cli.verbs.analyze.graph import ORDERINGS, Graph
 from synod.cli.verbs.analyze.incident import Incident, PastEvent, find_incident
 from synod.cli.verbs.analyze.timeline import REPORT_USEC, Timeline, build_timeline
@@ -27,8 +28,6 @@ LOOK_BACK_USEC: Final = 900 * USEC_PER_SEC
 CLOCK_SKEW_USEC: Final = 900 * USEC_PER_SEC
 """The search allows for an earlier leader whose clock was this far ahead."""
 READERS_MAX: Final = 8
-_ABSENT: Final = ("lost", "fenced", "off", "left")
-"""A request to a node in these states would only time out."""
 
 
 def read_graph(session: Session) -> Graph:
@@ -97,7 +96,7 @@ class _Reader:
         nodes = [
             name
             for name, row in self._nodes.items()
-            if row["state"] not in _ABSENT and (name in named or not row["child"])
+            if row["state"] not in ABSENT and (name in named or not row["child"])
         ]
         # A period is given on the node's own clock, so read an empty period first to learn the offset.
         probes = self._from_each(nodes, lambda node: read_journal(session, node, 1, 1, ()))

@@ -93,6 +93,11 @@ def _show_unit(session: Session, unit: str) -> ExitStatus:
         session.output.data(data)
     else:
         _print_unit(session.output, data, states)
+        from synod.cli.common.unit_log import (
+            print_causes,  # the status of the cluster starts faster without it
+        )
+
+        print_causes(unit, session.output.line, data)
     if data["health"] == UNKNOWN:
         return ExitStatus.NOT_QUORATE
     return ExitStatus.SUCCESS if "active" in states.values() else ExitStatus.NOT_ACTIVE
