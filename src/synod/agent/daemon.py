@@ -47,6 +47,7 @@ from synod.agent.recovery.generation import complete_generation
 from synod.agent.recovery.verbs import Recovery
 from synod.api.replies import Founded, Joined
 from synod.base.errors import (
+    ConfigError,
     CopyError,
     DivergedError,
     LostError,
@@ -295,6 +296,17 @@ class Daemon:
         """Return the problems of this machine that will keep the agent from working."""
         return [*self._reserves.shortages(), *filter(None, [self._startup.warning()])]
 
+    def changed_settings(self) -> list[str]:
+        """Return the keys of synod.conf whose change is not in effect; none if the files are invalid."""
+        with contextlib.suppress(ConfigError):
+            return self._startup.changed_settings()
+        return []
+
+    def _require_current_settings(self) -> None:
+        """Raise ConfigError if a membership would begin with other settings than those in the files."""
+        if warning := self._startup.warning():
+            raise ConfigError(warning)
+
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member. No request is answered before that."""
         await self._has_begun.wait()
@@ -421,6 +433,7 @@ class Daemon:
             }
 
     async def _found(self, cluster: str, address: str | None, port: int | None) -> None:
+        self._require_current_settings()
         node = own_name()
         address = choose_address(address, self._settings.address, None)
         port, log = port or self._settings.port, self._settings.log
@@ -451,6 +464,7 @@ class Daemon:
             if self.member is not None:
                 self._check_same_cluster(token)
                 return {"cluster": self.member.membership.cluster, "already": True}
+            self._require_current_settings()
             node, own_port = own_name(), self._settings.port
             address = choose_address(address, self._settings.address, host)
             membership = await self._joiner.join(

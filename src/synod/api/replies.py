@@ -412,6 +412,8 @@ class NonMemberStatus(TypedDict):
     member: Literal[False]
     trouble: NotRequired[str]
     """The reason for degraded mode."""
+    changed_settings: NotRequired[list[str]]
+    """The keys of synod.conf that have changed since the agent started, if there are any."""
     version: str
 
 

@@ -103,3 +103,12 @@ def test_a_state_that_differs_halts_all_agents_of_this_version(paths: Paths) -> 
         Startup(paths).check_replica()
     paths.diverged.write_text("0.0.1\nentry 7\n")
     Startup(paths).check_replica()
+
+
+def test_a_change_that_is_not_in_effect_is_a_warning(tmp_path: Path) -> None:
+    paths = Paths(root=tmp_path)
+    paths.configuration.mkdir(parents=True)
+    startup, file = Startup(paths), paths.configuration / "synod.conf"
+    file.write_text("[Cluster]\nLeaseSec=30\nPort=8470\n")
+    assert startup.warning().startswith("the change of LeaseSec= in synod.conf is not in effect")
+    assert Startup(paths).warning() == ""

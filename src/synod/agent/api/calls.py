@@ -64,6 +64,9 @@ class Agent(Protocol):
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member."""
 
+    def changed_settings(self) -> list[str]:
+        """Return the keys of synod.conf whose change is not in effect."""
+
     def warnings(self) -> list[str]:
         """Return the problems of this machine that will keep the agent from working."""
 

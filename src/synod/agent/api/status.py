@@ -30,7 +30,10 @@ async def status(call: Call, _: NoParams) -> Reply[Status]:
         )
     if (member := call.agent.member) is None:
         text = "this node is not a member of a cluster"
-        return Reply(ExitStatus.NOT_CONFIGURED, text, NonMemberStatus(member=False, version=__version__))
+        outsider = NonMemberStatus(member=False, version=__version__)
+        if keys := call.agent.changed_settings():
+            outsider["changed_settings"] = keys
+        return Reply(ExitStatus.NOT_CONFIGURED, text, outsider)
     data = await _describe(call.agent, member)
     return Reply(views.exit_of_health(member.node), "", data)
 

@@ -121,13 +121,22 @@ class Startup:
         if self._record.halt:
             raise ReplicaError(self._record.halt)
 
+    def changed_settings(self) -> list[str]:
+        """Return the keys, as in ``LeaseSec=``, that the files now give another value. Raises ConfigError."""
+        written = load_settings(self._paths.root).settings
+        rows = [row for row in SETTINGS if getattr(written, row.field) != getattr(self.settings, row.field)]
+        return [f"{row.key}=" for row in rows]
+
     def warning(self) -> str:
-        """Return a warning for status if the next regular start would fail on synod.conf, else ""."""
+        """Return a warning for status if synod.conf is invalid or not in effect, else ""."""
         try:
-            load_settings(self._paths.root)
+            keys = " ".join(self.changed_settings())
         except ConfigError as error:
             return f"{error}; the agent keeps its earlier settings, but cannot be restarted"
-        return ""
+        return (
+            keys
+            and f"the change of {keys} in synod.conf is not in effect; run: systemctl restart synod.service"
+        )
 
     def worked(self) -> None:
         """Record that this agent has got far enough not to count towards a crash loop."""

@@ -8,7 +8,9 @@ from typing import BinaryIO
 import click
 
 from synod.api import methods
+from synod.api.client import AgentError
 from synod.api.dates import format_date
+from synod.api.methods import Method, ReplyT
 from synod.api.parameters import (
     AttributeParams,
     ConfirmOffParams,
@@ -23,12 +25,14 @@ from synod.api.parameters import (
 )
 from synod.api.problems import require_member
 from synod.api.replies import NodeInfo
+from synod.api.validation import ParamsT
 from synod.base.errors import (
     NoSuchObjectError,
     RefusedError,
     SynodError,
     UsageError,
 )
+from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
@@ -74,6 +78,28 @@ def _address_list(addresses: Addresses) -> tuple[str | None, int | None]:
     return " ".join(host for host, _ in addresses) or None, min(ports, default=None)
 
 
+def _enroll(session: Session, method: Method[ParamsT, ReplyT], params: ParamsT) -> ReplyT:
+    """Send ``init`` or ``join``. Restart an agent that refuses because synod.conf is newer than it is.
+
+    The package starts the agent, so settings are normally written later. It runs no units yet.
+    """
+    try:
+        return session.change(method, params).data
+    except AgentError as error:
+        if error.status != ExitStatus.NOT_CONFIGURED:
+            raise
+        status = session.inquire(methods.STATUS).data
+        if status["member"] is True or "changed_settings" not in status:
+            raise
+        keys = " ".join(status["changed_settings"])
+    import subprocess  # the other verbs start faster without it
+
+    session.output.note(f"Restarting the agent, to apply {keys} of synod.conf.")
+    if subprocess.call(["systemctl", "restart", "synod.service"]):
+        raise SynodError("the agent could not be restarted; nothing was changed; see: journalctl -u synod")
+    return session.change(method, params).data
+
+
 @click.command()
 @click.option("--name", "cluster", required=True, metavar="CLUSTER", help="Name of the new cluster.")
 @_address_option
@@ -83,7 +109,7 @@ def _address_list(addresses: Addresses) -> tuple[str | None, int | None]:
 def init(session: Session, cluster: str, address: Addresses) -> None:
     """Create a cluster on this node, and print the command that adds another node."""
     host, port = _address_list(address)
-    data = session.change(methods.INIT, InitParams(cluster=cluster, address=host, port=port)).data
+    data = _enroll(session, methods.INIT, InitParams(cluster=cluster, address=host, port=port))
     if session.output.is_json:
         session.output.data(data)
         return
@@ -155,10 +181,8 @@ def join(
     own_address, own_port = _address_list(address)
     if own_port is not None:
         raise UsageError("a node that joins listens on the default port; give --address without a port")
-    data = session.change(
-        methods.JOIN,
-        JoinParams(address=host, port=port, token=join_token, role=role, own_address=own_address),
-    ).data
+    params = JoinParams(address=host, port=port, token=join_token, role=role, own_address=own_address)
+    data = _enroll(session, methods.JOIN, params)
     is_old = data["already"]
     session.output.note(
         f"This node {'is already' if is_old else 'is now'} a member of the cluster '{data['cluster']}'."
