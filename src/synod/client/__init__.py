@@ -4,7 +4,7 @@
 from synod.client import errors
 from synod.client.asynchronous import Client
 from synod.client.blocking import BlockingClient
-from synod.client.cluster import Status
+from synod.client.cluster import Node, Status, Unit
 from synod.client.groups import BlockingGroup, Group, Message
 from synod.client.locks import Leader, Lock
 from synod.client.recovery import BlockingInhibitor, Inhibitor
@@ -20,7 +20,9 @@ __all__ = [
     "Inhibitor",
     "Leader",
     "Lock",
+    "Node",
     "Status",
+    "Unit",
     "errors",
     "BlockingGroup",
     "Change",

@@ -7,7 +7,7 @@ from typing import Any, Self
 
 from synod.base.errors import UsageError
 from synod.client import groups, locks, recovery
-from synod.client.cluster import Status, read_status, run_job
+from synod.client.cluster import Node, Status, Unit, list_nodes, list_units, read_status, run_job
 from synod.client.connection import CALL_SEC, ROOT, BusConnection
 from synod.model.events.records import NOW, Event
 
@@ -103,6 +103,29 @@ class Client:
     async def status(self) -> Status:
         """Return the quorum, the leader and the members."""
         return await read_status(self.connection)
+
+    async def units(self) -> dict[str, Unit]:
+        """Return the units by their full names. Raises NoAgentError or NotConfiguredError."""
+        return await list_units(self.connection)
+
+    async def nodes(self) -> dict[str, Node]:
+        """Return the nodes by name. Raises NoAgentError or NotConfiguredError."""
+        return await list_nodes(self.connection)
+
+    async def start(self, unit: str) -> None:
+        """Start a unit, named with its suffix, and wait until it is active.
+
+        Raises SynodError. After IndefiniteError the start may still happen.
+        """
+        await self.run_job("StartUnit", unit)
+
+    async def stop(self, unit: str) -> None:
+        """Stop a unit, and wait until it is down on all nodes. The errors are those of start()."""
+        await self.run_job("StopUnit", unit)
+
+    async def move(self, unit: str, node: str | None = None) -> None:
+        """Move a unit and its group, by default to the best other node. Waits and raises as start() does."""
+        await self.run_job("MoveUnit", unit, node or "")
 
     async def run_job(self, member: str, *names: str) -> str:
         """Call a method such as StartUnit, and wait for its job. Raises SynodError unless that is done."""

@@ -10,7 +10,7 @@ from typing import Any, Self, TypeVar
 from synod.base.errors import UsageError
 from synod.client import locks, recovery
 from synod.client.asynchronous import Client
-from synod.client.cluster import Status
+from synod.client.cluster import Node, Status, Unit
 from synod.client.connection import CALL_SEC, ROOT
 from synod.client.groups import BlockingGroup
 from synod.model.events.records import NOW, Event
@@ -119,6 +119,26 @@ class BlockingClient:
     def status(self) -> Status:
         """See Client.status()."""
         return self.run(self.client.status())
+
+    def units(self) -> dict[str, Unit]:
+        """See Client.units()."""
+        return self.run(self.client.units())
+
+    def nodes(self) -> dict[str, Node]:
+        """See Client.nodes()."""
+        return self.run(self.client.nodes())
+
+    def start(self, unit: str) -> None:
+        """See Client.start()."""
+        self.run(self.client.start(unit))
+
+    def stop(self, unit: str) -> None:
+        """See Client.stop()."""
+        self.run(self.client.stop(unit))
+
+    def move(self, unit: str, node: str | None = None) -> None:
+        """See Client.move()."""
+        self.run(self.client.move(unit, node))
 
     def run_job(self, member: str, *names: str) -> str:
         """See Client.run_job()."""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The quorum and the members, and jobs, from org.synod1.Manager."""
+"""The quorum, the units, the nodes and jobs, from org.synod1.Manager."""
 
 import asyncio
 from dataclasses import dataclass
@@ -28,6 +28,54 @@ class Status:
     leader: str
     members: tuple[str, ...]
     voters: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Unit:
+    """A unit of the cluster; see the properties of a unit in org.synod1(5)."""
+
+    name: str
+    desired_state: str
+    """``started`` or ``stopped``."""
+    active_state: str
+    """As for ``systemctl is-active``, of the instance that is furthest up; ``unknown`` without a quorum."""
+    nodes: tuple[str, ...]
+    """The nodes on which it is placed."""
+    health: str
+    """``ok``, ``warning``, ``critical`` or ``unknown``."""
+    reason: str
+    """A sentence that says where it runs, or why it does not."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Node:
+    """A node of the cluster; ``synodctl list-nodes`` in synodctl(1) describes the values."""
+
+    name: str
+    state: str
+    role: str
+
+
+async def list_units(connection: BusConnection) -> dict[str, Unit]:
+    """Return the units by name, sorted. Raises NoAgentError or NotConfiguredError."""
+    (rows,) = await connection.call(MANAGER, "ListUnits")
+    return {
+        name: Unit(
+            name=name,
+            desired_state=desired,
+            active_state=active,
+            nodes=tuple(nodes),
+            health=health,
+            reason=reason,
+        )
+        for name, desired, active, nodes, health, reason, _ in rows
+    }
+
+
+async def list_nodes(connection: BusConnection) -> dict[str, Node]:
+    """Return the nodes by name, sorted. Raises NoAgentError or NotConfiguredError."""
+    (rows,) = await connection.call(MANAGER, "ListNodes")
+    return {name: Node(name=name, state=state, role=role) for name, state, role, _ in rows}
 
 
 async def read_status(connection: BusConnection) -> Status:
