@@ -275,7 +275,11 @@ def local_fallback(output: Output, print_rows: Callable[[Output, Rows], None]) -
 
 def _local_rows() -> Rows:
     from synod.host.paths import Paths
-    from synod.host.systemd.local_units import active_states  # pystemd would slow down every start
+
+    try:
+        from synod.host.systemd.local_units import active_states  # pystemd would slow down every start
+    except ModuleNotFoundError:  # pip has installed no agent, so no unit is managed here
+        return []
 
     node = os.uname().nodename.partition(".")[0]
     return [

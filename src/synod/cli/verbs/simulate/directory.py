@@ -13,7 +13,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-import synod
 from synod.base.errors import ConfigError, UsageError
 from synod.base.ids import NodeName, is_node_name, is_unit_name
 from synod.config.dropins import scan
@@ -37,8 +36,8 @@ from synod.sim.predict.model import PROMOTION_SCORE, ClusterModel, new_cluster
 
 NODES_MIN: Final = 3
 """The default size: the smallest cluster that keeps its quorum without a fence device."""
-TEMPLATE_DIRECTORIES: Final = (Path(synod.__file__).parents[2] / "units", Path("/usr/lib/systemd/system"))
-"""Where the shipped templates are: in a source tree, or else installed."""
+TEMPLATES: Final = Path(__file__).with_name("templates")
+"""The shipped templates. In the source tree these are links to units/, so that a wheel gets copies."""
 
 
 def read_directory(
@@ -147,8 +146,7 @@ def _checked_units(root: Path) -> list[LoadedUnit]:
 def _sources(directory: Path) -> Iterator[tuple[str, Path]]:
     """Yield the place of each relevant file below the root of a node, and the file."""
     for name in SHIPPED_TEMPLATES:
-        found = [one / name for one in TEMPLATE_DIRECTORIES if (one / name).is_file()]
-        yield from ((f"usr/lib/systemd/system/{name}", path) for path in found[:1])
+        yield f"usr/lib/systemd/system/{name}", TEMPLATES / name
     try:
         paths = sorted(directory.iterdir())
         folders = [path for path in paths if path.suffix == ".d" and path.is_dir()]
