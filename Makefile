@@ -24,13 +24,13 @@ NODE_PACKAGES := \
 	libfaketime libsystemd-dev python3-psycopg2 python3-pymysql python3-redis systemd-container
 # Large packages for the tests that make check leaves out.
 FULL_PACKAGES := \
-	ansible-core chromium chromium-driver fish graphviz openssh-client prometheus python3-build python3-installer \
-	python3-selenium python3-wheel rpm rpmlint zsh
+	ansible-core apt-utils chromium chromium-driver fish gnupg graphviz openssh-client prometheus python3-build \
+	python3-installer python3-selenium python3-wheel rpm rpmlint zsh
 IS_ROOT := $(filter 0,$(shell id -u))
 
 .PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases faults-survival clean
 
-COMMON := demo deb rpm check-fast check check-full soak faults bench-failover clean
+COMMON := demo deb repo rpm check-fast check check-full soak faults bench-failover clean
 
 # usage: group TITLE PATTERN... Each target is listed under the first pattern that matches its name.
 help: ## list the targets
@@ -147,6 +147,12 @@ $(BUILD)/fuzz/.ready: tools/fuzz/requirements.txt | host
 deb: host ## build the Debian packages in build/, if a source file has changed
 	@tools/host-setup $(NODE_PACKAGES)
 	@packaging/build-deb $(BUILD)
+
+KEY :=
+.PHONY: repo
+repo: deb ## build an apt repository in build/repo/, signed with gpg's secret KEY=
+	@tools/host-setup apt-utils gnupg
+	@packaging/build-repo $(BUILD) "$(KEY)"
 
 .PHONY: rpm
 rpm: host ## build the source RPM and the binary RPMs in build/rpm/, if a source file has changed
