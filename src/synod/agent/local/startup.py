@@ -122,7 +122,7 @@ class Startup:
             raise ReplicaError(self._record.halt)
 
     def changed_settings(self) -> list[str]:
-        """Return the keys, as in ``LeaseSec=``, that the files now give another value. Raises ConfigError."""
+        """Return the keys, such as ``LeaseSec=``, whose values in the files differ. Raises ConfigError."""
         written = load_settings(self._paths.root).settings
         rows = [row for row in SETTINGS if getattr(written, row.field) != getattr(self.settings, row.field)]
         return [f"{row.key}=" for row in rows]
