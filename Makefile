@@ -30,7 +30,7 @@ IS_ROOT := $(filter 0,$(shell id -u))
 
 .PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases faults-survival clean
 
-COMMON := demo deb repo rpm check-fast check check-full soak faults bench-failover clean
+COMMON := demo docs deb repo check-fast check check-full soak faults clean
 
 # usage: group TITLE PATTERN... Each target is listed under the first pattern that matches its name.
 help: ## list the targets
@@ -147,6 +147,13 @@ $(BUILD)/fuzz/.ready: tools/fuzz/requirements.txt | host
 deb: host ## build the Debian packages in build/, if a source file has changed
 	@tools/host-setup $(NODE_PACKAGES)
 	@packaging/build-deb $(BUILD)
+
+DOCS_PACKAGES := furo python3-myst-parser python3-sphinx
+.PHONY: docs
+docs: host ## build the documentation site in build/docs/
+	@tools/host-setup $(DOCS_PACKAGES)
+	@$(PYTHON) -B -m sphinx -q -W --keep-going -d $(BUILD)/doctrees docs $(BUILD)/docs
+	@echo $(BUILD)/docs/index.html
 
 KEY :=
 .PHONY: repo
@@ -299,7 +306,7 @@ setup: charts $(VENV)/.ready ## install the host packages and create the tests' 
 
 .PHONY: setup-full
 setup-full: setup
-	@tools/host-setup $(FULL_PACKAGES)
+	@tools/host-setup $(FULL_PACKAGES) $(DOCS_PACKAGES)
 
 .PHONY: host
 host:

@@ -25,7 +25,7 @@ class Tree:
         self._names = set(NOT_OURS)
         self._folders = {"libexec", "generators", "docs", "findings"}
         for file in map(PurePosixPath, files):
-            for path in file, PurePosixPath(str(file).removesuffix(".py")), *file.parents:
+            for path in file, PurePosixPath(re.sub(r"\.(py|md)$", "", str(file))), *file.parents:
                 self._names.update("/".join(path.parts[at:]) for at in range(len(path.parts)))
             if file.suffix == ".py":
                 self._folders.update(file.parent.parts)

@@ -1,0 +1,28 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The documentation site builds without a warning, and its runbook covers the shipped alerts."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.paths import ROOT
+
+
+def test_the_runbook_has_an_entry_for_each_alert() -> None:
+    rules = (ROOT / "packaging/tree/usr/share/synod/prometheus/alerts.yml").read_text()
+    entries = re.findall(r"^(\w+)\n-+$", (ROOT / "docs/runbook.rst").read_text(), re.MULTILINE)
+    assert sorted(entries) == sorted(re.findall(r"- alert: (\w+)", rules))
+
+
+@pytest.mark.sweep(keep=0)
+def test_it_builds_with_links_and_a_search_index(tmp_path: Path) -> None:
+    subprocess.run(("make", "-s", "docs", f"BUILD={tmp_path}"), cwd=ROOT, check=True, timeout=600)
+    site = tmp_path / "docs"
+    page = (site / "man/synodctl.1.html").read_text()
+    assert "<title>synodctl(1) " in page
+    assert '<a class="reference internal" href="synodd.8.html"><span class="doc">synodd(8)' in page
+    assert "--no-legend" in page
+    assert "failurelimit" in (site / "searchindex.js").read_text()
+    assert "synod.client.Client.units" in (site / "python.html").read_text()
