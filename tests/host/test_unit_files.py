@@ -116,3 +116,21 @@ def test_of_the_packaged_units_only_those_that_administrators_configure_take_dro
     resources = ("synod-ocf@.service", "synod-ocf-.service", "synod-ocf-promoted@.service")
     exporter = ("synod-exporter.socket", "synod-exporter.service")
     assert accepted == {"synod-address@.service", "synod-event@.service", *resources, *pushes, *exporter}
+
+
+def test_a_foreign_file_is_kept_once_and_stays_private(tmp_path: Path) -> None:
+    paths = Paths(root=tmp_path)
+    replace(paths, OLD)
+    for name in OLD:
+        (paths.local_units / name).write_bytes(b"own")
+        (paths.local_units / name).chmod(0o600)
+    (paths.local_units / "a.service.~1~").write_bytes(b"earlier")
+    (paths.local_units / "b.service").mkdir()
+    with pytest.raises(StorageError):
+        replace(paths, CHANGE)
+    (paths.local_units / "b.service").rmdir()
+    replace(paths, CHANGE)
+    replace(paths, {"a.service": b"newer"})
+    copies = {"a.service.~1~": b"earlier", "a.service.~2~": b"own", "gone.service.d/x.conf.~1~": b"own"}
+    assert visible(paths) == {**NEW, "a.service": b"newer", **copies}
+    assert (paths.local_units / "a.service.~2~").stat().st_mode & 0o777 == 0o600

@@ -10,10 +10,11 @@ import contextlib
 import logging
 import os
 import sys
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, NoReturn
 
-from synod.agent.api import networks
+from synod.agent.api import networks, survey
 from synod.agent.api.dispatch import Dispatcher
 from synod.agent.api.event_service import EventService
 from synod.agent.api.locks import LockService
@@ -296,6 +297,10 @@ class Daemon:
         """Return the problems of this machine that will keep the agent from working."""
         return [*self._reserves.shortages(), *filter(None, [self._startup.warning()])]
 
+    async def foreign_files(self, digests: Mapping[str, str]) -> list[str]:
+        """Return the names of the foreign files that files with these digests would replace here."""
+        return await self._installer.foreign(digests)
+
     def changed_settings(self) -> list[str]:
         """Return the keys of synod.conf whose change is not in effect; none if the files are invalid."""
         with contextlib.suppress(ConfigError):
@@ -368,6 +373,7 @@ class Daemon:
             undo.pop_all()
         self._events.attach(self.member)
         networks.serve_peers(self.member.calls)
+        survey.serve_peers(self, self.member.calls)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")

@@ -174,7 +174,7 @@ RECOVER: Final = Method("recover", parameters.ConfirmationParams, replies.Recove
 
 # Plans and distributed files
 
-STATE: Final = Method("state", parameters.UnitsParams, replies.PlanState)
+STATE: Final = Method("state", parameters.StateParams, replies.PlanState)
 TIMES: Final = Method("times", parameters.UnitsParams, dict[str, replies.UnitTimes])
 DAEMON_RELOAD: Final = Method("daemon-reload", NoParams, None)
 FILES: Final = Method("files", parameters.FilesParams, replies.Files)

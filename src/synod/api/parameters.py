@@ -28,6 +28,10 @@ def _is_files(value: object) -> bool:
     return isinstance(value, dict) and all(isinstance(one, str | None) for one in value.values())
 
 
+def _is_texts(value: object) -> bool:
+    return isinstance(value, dict) and all(isinstance(one, str) for one in value.values())
+
+
 Flag = Annotated[bool, Rule("a boolean", lambda value: isinstance(value, bool))]
 Number = Annotated[int, _NUMBER]
 Port = Annotated[int, number("a port number", range(1, 1 << 16))]
@@ -68,6 +72,12 @@ class UnitsParams(TypedDict):
     """Any number of units."""
 
     units: NotRequired[Units]
+
+
+class StateParams(UnitsParams):
+    """With ``files``, the digests of proposed files by name, the agent also asks the other nodes."""
+
+    files: NotRequired[Annotated[Mapping[str, str], Rule("an object with the digests of files", _is_texts)]]
 
 
 class TogetherParams(TypedDict):

@@ -519,6 +519,15 @@ class TokenInfo(TypedDict):
 # Plans and files
 
 
+class NodeSurvey(TypedDict):
+    """What a node has that the log does not know."""
+
+    foreign: list[str]
+    """Those of the given files that would replace one that Synod has not installed."""
+    active: list[str]
+    """Those of the given units that are up."""
+
+
 class PlanState(TypedDict):
     """The reply to ``state``."""
 
@@ -527,6 +536,8 @@ class PlanState(TypedDict):
     """The replicated state without the join tokens, in base64."""
     active: list[str]
     """Those of the given units that are up on this node."""
+    surveys: NotRequired[dict[str, NodeSurvey | None]]
+    """For each node that runs units, if files were given; None for one that does not tell."""
 
 
 class PublicState(TypedDict):

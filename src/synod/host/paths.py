@@ -241,6 +241,11 @@ class Paths:
         return self.state / "files-undo.json"
 
     @property
+    def installed_files(self) -> Path:
+        """The digests of the unit files that Synod has installed, which tell them from foreign files."""
+        return self.state / "files-installed.json"
+
+    @property
     def configuration(self) -> Path:
         """The administrator's files."""
         return self.root / "etc/synod"

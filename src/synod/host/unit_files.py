@@ -4,14 +4,18 @@
 First each new file, and a copy of each old file, is written under a hidden name, which systemd ignores. Then
 the *undo record* is written, the new files are renamed into place, and the record is deleted. If the record
 exists while no transaction runs, the last one was interrupted, and roll_back() restores the old files.
+
+A file is *foreign* unless it has the content that the last transaction gave it. Before a foreign file is
+replaced or removed, it is copied to NAME.~1~, as by ``cp --backup=numbered``. systemd ignores such names.
 """
 
 import contextlib
 import fcntl
+import itertools
 import json
 import os
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -38,6 +42,48 @@ def path_of(paths: Paths, name: str) -> Path:
 def differing(paths: Paths, files: Files) -> list[str]:
     """List the names whose installed file is not as given, or cannot be read."""
     return [name for name, data in files.items() if not _is_installed(path_of(paths, name), data)]
+
+
+def digest(data: bytes) -> str:
+    """Return the SHA-256 of a file's content, in hexadecimal."""
+    return sha256(data).hexdigest()
+
+
+def foreign(paths: Paths, digests: Mapping[str, str]) -> list[str]:
+    """List the names whose file is foreign, and does not have the given digest. Raises StorageError."""
+    try:
+        installed = _installed(paths)
+        present = {name: digest(data) for name in digests if (data := _read(path_of(paths, name)))}
+    except OSError as error:
+        raise StorageError(f"cannot read '{error.filename}': {error.strerror}") from error
+    return [name for name, found in present.items() if found not in (digests[name], installed.get(name))]
+
+
+def _installed(paths: Paths) -> dict[str, str]:
+    """Return the recorded digests. Without a valid record every file is foreign, which loses nothing."""
+    try:
+        return dict(json.loads(paths.installed_files.read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return {}
+
+
+def _record(paths: Paths, files: Files) -> None:
+    before = _installed(paths)
+    after = {name: one for name, one in before.items() if name not in files}
+    after |= {name: digest(data) for name, data in files.items() if data is not None}
+    if after != before:
+        with contextlib.suppress(StorageError):  # the files are installed, and will only count as foreign
+            write_file(paths.installed_files, json.dumps(after).encode())
+
+
+def _keep_copy(path: Path, data: bytes) -> None:
+    """Write a numbered backup, unless an earlier attempt has written the same."""
+    for number in itertools.count(1):
+        copy = path.with_name(f"{path.name}.~{number}~")
+        if not os.path.lexists(copy):
+            write_file(copy, data, _mode_of_replacement(path))
+        if _read(copy) == data:
+            return
 
 
 def without_masked(paths: Paths, files: Files) -> Files:
@@ -67,6 +113,8 @@ def replace(paths: Paths, files: Files) -> Files:
         names = _in_safe_order(differing(paths, files), files)
         require_replaceable(paths, names)
         old = {name: _read(path_of(paths, name)) for name in names}
+        for name in foreign(paths, dict.fromkeys(names, "")):
+            _keep_copy(path_of(paths, name), old[name] or b"")
         try:
             for name in names:
                 _stage(path_of(paths, name), old[name], files[name])
@@ -78,6 +126,7 @@ def replace(paths: Paths, files: Files) -> Files:
         finally:
             _roll_back(paths)
             _clean(paths, names)
+        _record(paths, files)
     return old
 
 

@@ -74,7 +74,7 @@ def test_edit_cat_and_revert(trio: Cluster) -> None:
     trio.ok("node2", "env", "EDITOR=sed -i '1i [X-Synod]'", "synodctl", "edit", "fstrim")
     assert trio.is_reported("fstrim.service", ["node1", "node2"])
     assert trio.ok("node1", "synodctl", "cat", "fstrim") == trio.ok("node1", "systemctl", "cat", "fstrim")
-    assert "override.conf\n[X-Synod]" in trio.ok("node3", "synodctl", "cat", "fstrim")
+    assert "cluster.conf\n[X-Synod]" in trio.ok("node3", "synodctl", "cat", "fstrim")
     assert trio.run("node3", "synodctl", "revert", "fstrim").returncode == 12
     trio.ok("node1", "synodctl", "revert", "fstrim")
     assert not has(trio, "node2", "fstrim.service.d")
@@ -100,6 +100,36 @@ def test_a_mask_delays_only_the_file_of_its_unit(trio: Cluster) -> None:
     assert apply(trio, files, "--dry-run", status=10)["node2"] == "other modified"
     apply(trio, files)
     assert trio.property("node2", "one.service", "Nice") == "0"
+    assert "Nice=1" in trio.ok("node2", "cat", f"{UNIT_DIRECTORY}/one.service.~1~")
+
+
+def test_a_file_of_another_node_is_replaced_only_by_force_and_kept(trio: Cluster) -> None:
+    name, own = "kept.service.d/override.conf", "[Service]\nEnvironment=PEER=lb2"
+    trio.write_units({"kept.service": SLEEP}, ["node1", "node2"])
+    trio.write_units({name: own}, ["node2"])
+    edit = ("node1", "synodctl", "edit", "--stdin", "kept")
+    trio.ok(*edit, stdin="[X-Synod]\n")
+    refused = trio.run(*edit, "--drop-in=override", stdin="[Service]\nNice=1\n")
+    assert (refused.returncode, f"{name} on node2 was not installed" in refused.stderr) == (12, True)
+    assert (trio.ok("node2", "cat", f"{UNIT_DIRECTORY}/{name}"), has(trio, "node1", name)) == (own, False)
+    for nice, options in ("1", ["--force"]), ("2", []):
+        trio.ok(*edit, "--drop-in=override", *options, stdin=f"[Service]\nNice={nice}\n")
+        assert trio.property("node2", "kept.service", "Nice") == nice
+    assert trio.ok("node2", "sh", "-c", f"cat {UNIT_DIRECTORY}/kept.service.d/*~") == own
+    assert trio.property("node2", "kept.service", "Environment") == ""
+
+
+def test_the_advice_for_a_service_that_runs_everywhere_works(trio: Cluster) -> None:
+    trio.write_units({"eager.service": SLEEP}, ["node1", "node2"])
+    for node in "node1", "node2":
+        trio.ok(node, "systemctl", "start", "eager")
+    said = trio.run("node1", "synodctl", "edit", "--stdin", "eager", stdin="[X-Synod]\n").stderr
+    advice = said.splitlines()[-1]
+    assert advice.startswith("eager.service already runs on node1, node2")
+    trio.ok("node2", *advice.rpartition(": ")[2].split())
+    trio.wait(lambda: trio.show("eager.service")["placed_on"] == ["node1"], "the other copy is adopted")
+    assert trio.active("eager") == ["node1"]
+    trio.stop("eager.service")
 
 
 def test_aliases_and_templates_that_only_another_node_has(trio: Cluster) -> None:

@@ -6,7 +6,7 @@ PENDING. It refuses a request by raising a SynodError.
 """
 
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Protocol, TypeVar, overload
 
@@ -63,6 +63,9 @@ class Agent(Protocol):
 
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member."""
+
+    async def foreign_files(self, digests: Mapping[str, str]) -> list[str]:
+        """Return the names of the foreign files that files with these digests would replace here."""
 
     def changed_settings(self) -> list[str]:
         """Return the keys of synod.conf whose change is not in effect."""

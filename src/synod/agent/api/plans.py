@@ -5,8 +5,9 @@ from base64 import b64encode
 from dataclasses import replace
 
 from synod.agent.api.calls import Call, serves
+from synod.agent.api.survey import survey
 from synod.api import methods
-from synod.api.parameters import NoParams, UnitsParams
+from synod.api.parameters import NoParams, StateParams, UnitsParams
 from synod.api.replies import Duration, PlanState, PublicState, UnitTimes
 from synod.base.errors import NotQuorateError
 from synod.base.ids import UnitName
@@ -19,13 +20,16 @@ from synod.planner.whatif.downtime import Span
 
 
 @serves(methods.STATE)
-async def state(call: Call, params: UnitsParams) -> PlanState:
+async def state(call: Call, params: StateParams) -> PlanState:
     """Return the replicated state, and which of the given units are up on this node."""
     node, jobs = call.member.node, call.agent.jobs
     if not node.log_core.quorate:
         raise NotQuorateError("the cluster has no quorum, so no plan can be computed")
     active = [unit for unit in params.get("units", ()) if (await jobs.read_retrying(UnitName(unit))).is_up]
-    return {"node": node.view.me, "image": _image(node.state), "active": active}
+    if "files" not in params:
+        return {"node": node.view.me, "image": _image(node.state), "active": active}
+    surveys = await survey(call.agent, params["files"], params.get("units", ()))
+    return {"node": node.view.me, "image": _image(node.state), "active": active, "surveys": surveys}
 
 
 @serves(methods.PUBLIC_STATE)

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from synod.agent.local.unit_monitor import UnitMonitor
@@ -59,6 +59,10 @@ class Installer:
                 await self._unit_monitor.manager.daemon_reload()
         except SynodError as error:
             _logger.error("Cannot roll back an interrupted installation of unit files: %s", error)
+
+    async def foreign(self, digests: Mapping[str, str]) -> list[str]:
+        """Return unit_files.foreign(). A node that refuses files replaces none, and reveals none."""
+        return [] if self._is_refusing else await asyncio.to_thread(unit_files.foreign, self._paths, digests)
 
     def notice(self, view: NodeView) -> None:
         """Wake run() if the store has changed or the annotations were read again. Call after each event."""

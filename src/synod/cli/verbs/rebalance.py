@@ -8,7 +8,7 @@ import click
 
 from synod.api import methods
 from synod.api.client import BAD_REPLY, BadReplyError
-from synod.api.parameters import MoveParams, UnitsParams
+from synod.api.parameters import MoveParams, StateParams
 from synod.api.reasons import first_names
 from synod.base.codec import MalformedError
 from synod.base.errors import RefusedError
@@ -28,7 +28,7 @@ COLUMNS = ("UNITS", "FROM", "TO", "REASON")
 def rebalance(session: Session, dry_run: bool, yes: bool) -> None:
     """Move running units to the nodes where they have a higher score, or that have less to do."""
     try:
-        state = decode_state(b64decode(session.query(methods.STATE, UnitsParams())["image"], validate=True))
+        state = decode_state(b64decode(session.query(methods.STATE, StateParams())["image"], validate=True))
     except (MalformedError, ValueError):
         raise BadReplyError(BAD_REPLY) from None
     if state.is_paused:

@@ -169,7 +169,7 @@ def test_a_password_in_a_private_home_is_refused(
     assert (ran.status, "canary" in ran.err) == (12 if is_refused else 10, False), ran.err
 
 
-@pytest.mark.parametrize(("name", "options"), [("a.service", ["--full"]), ("a.service.d/override.conf", [])])
+@pytest.mark.parametrize(("name", "options"), [("a.service", ["--full"]), ("a.service.d/cluster.conf", [])])
 def test_edit_refuses_a_private_file(
     agent: ScriptedAgent, synodctl: Synodctl, root: Path, name: str, options: list[str], monkeypatch
 ) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 
 from synod.api import methods
+from synod.api.reasons import first_names
 from synod.base.errors import RefusedError, StalePlanError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
@@ -32,7 +33,9 @@ from synod.model.rows import Row, file_errors
 @click.argument("given", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
 @click.option("--all-nodes", is_flag=True, help="Install the files on every node that runs units.")
 @click.option("--dry-run", is_flag=True, help="Change nothing; exit with 10 if something would change.")
-@click.option("--force", is_flag=True, help="Annotate a unit although an absent node may start it.")
+@click.option(
+    "--force", is_flag=True, help="Replace foreign files; ignore that absent nodes may start a unit."
+)
 @click.option("--plan-id", metavar="ID", default=None, help="Refuse if the plan with this ID is stale.")
 @request_options
 @json_option
@@ -51,8 +54,8 @@ def apply(
     for path in files:
         checks.require_public(path)
         checks.require_no_hidden_password(path)
-    install = partial(apply_everywhere, is_forced=force) if all_nodes else _apply_here
-    is_change = install(session, files, plan_id, is_dry=dry_run)
+    install = partial(apply_everywhere, ignores_absent_nodes=force) if all_nodes else _apply_here
+    is_change = install(session, files, plan_id, is_dry=dry_run, may_replace=force)
     return ExitStatus.CHANGES_PENDING if dry_run and is_change else ExitStatus.SUCCESS
 
 
@@ -62,7 +65,8 @@ def apply_everywhere(
     plan_id: str | None = None,
     *,
     is_dry: bool = False,
-    is_forced: bool = False,
+    may_replace: bool = False,
+    ignores_absent_nodes: bool = False,
 ) -> bool:
     """Check, plan and distribute files. Return whether that changes, or would change, anything.
 
@@ -79,24 +83,45 @@ def apply_everywhere(
     require_gates_kept(found)
     changed = _to_distribute(found)
     is_new = any(found.state.files.contents.get(name) != data for name, data in contents.items())
+    conflicts = list(found.extra_instances())
     if changed:
         gated = [one.unit for one in found.edits if _is_first_gate(one)]
-        if gated and not is_forced:
+        if gated and not ignores_absent_nodes:
             states = {row["name"]: row["state"] for row in session.query(methods.LIST_NODES)}
             for unit in gated:
                 require_present(found, unit, [name for name, state in states.items() if state == "suspect"])
+        # After that check, because the --force that this refusal suggests would also skip it.
+        warnings += consent(found.foreign_files(), may_replace=may_replace)
+        if is_new and (silent := [node for node, one in found.surveys.items() if one is None]):
+            nodes = first_names(silent, ", ")
+            warnings.append(
+                f"No answer from {nodes}: a foreign file there is replaced, and kept as NAME.~1~."
+            )
         _require_current(found, plan_id)
         for warning in warnings:
             session.output.note(warning)
         if not session.output.is_json and (is_dry or not session.output.is_quiet):
             show(session, found, has_id=is_dry)
     if is_dry:
-        nodes = () if is_new else distribution.query(session, names=contents).nodes
-        distribution.report(session, contents, changed, nodes, is_dry=True)
+        progress = () if is_new else distribution.query(session, names=contents).nodes
+        distribution.report(session, contents, changed, progress, is_dry=True)
     else:
         distribution.distribute(session, contents, changed)
         _note_obstacles(session, found)
+    for conflict in conflicts:
+        session.output.warning(conflict)
     return bool(changed)
+
+
+def consent(foreign: Sequence[str], *, may_replace: bool) -> list[str]:
+    """Return notes on the result of Proposal.foreign_files(). Raises RefusedError unless ``may_replace``."""
+    if foreign and not may_replace:
+        more = f" (and {len(foreign) - 1} more)" if foreign[1:] else ""
+        raise RefusedError(
+            f"{foreign[0]}{more} was not installed by Synod, and differs; nothing was changed; use a "
+            "drop-in with another name, or replace the file and keep a copy with --force"
+        )
+    return [f"{one} is replaced, and kept as NAME.~1~ or under the next free number." for one in foreign]
 
 
 def require_administrator(found: Proposal) -> None:
@@ -200,7 +225,7 @@ def _require_current(found: Proposal, plan_id: str | None) -> None:
 
 
 def _apply_here(
-    session: Session, files: Sequence[Path], plan_id: str | None = None, *, is_dry: bool = False
+    session: Session, files: Sequence[Path], plan_id: str | None, *, is_dry: bool, may_replace: bool
 ) -> bool:
     contents, paths = checks.read(files), Paths.from_environment()
     with checks.unit_files(files) as units:
@@ -210,6 +235,7 @@ def _apply_here(
     new = [str(unit_files.path_of(paths, name)) for name in unit_files.differing(paths, contents)]
     if new:
         require_gates_kept(found)
+        warnings += consent(found.foreign_files([found.here]), may_replace=may_replace)
         _require_current(found, plan_id)
         for warning in warnings:
             session.output.note(warning)

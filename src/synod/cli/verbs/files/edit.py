@@ -25,7 +25,7 @@ from synod.base.errors import (
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, no_pager_option, pass_session, request_options
 from synod.cli.verbs.files import checks, distribution
-from synod.cli.verbs.files.apply import apply_everywhere, require_administrator, require_stopped
+from synod.cli.verbs.files.apply import apply_everywhere, consent, require_administrator, require_stopped
 from synod.cli.verbs.files.plan import Proposal, propose
 from synod.config.dropins import UnitIndex, follow, scan
 from synod.config.load import load_unit, parse_unit
@@ -108,8 +108,8 @@ def _listing(files: Mapping[Path, bytes]) -> bytes:
 @click.command()
 @click.argument("units", nargs=-1, required=True, metavar="UNIT...", type=UnitOrQuadlet(is_local=True))
 @click.option("--full", is_flag=True, help="Edit a copy of the unit file instead of a drop-in.")
-@click.option("--force", is_flag=True, help="Also edit a unit that does not exist yet.")
-@click.option("--drop-in", metavar="NAME", default=None, help="Edit this drop-in instead of override.conf.")
+@click.option("--force", is_flag=True, help="Also edit a new unit, or a file that Synod has not installed.")
+@click.option("--drop-in", metavar="NAME", default=None, help="Edit this drop-in instead of cluster.conf.")
 @click.option("--stdin", is_flag=True, help="Read the new content from standard input.")
 @request_options
 @pass_session
@@ -123,7 +123,7 @@ def edit(
     require_administrator(found)
     index, stored, drafts = scan(paths.root), found.state.files.contents, {}
     for unit in units:
-        name = unit if full else f"{unit}.d/{(drop_in or 'override').removesuffix('.conf')}.conf"
+        name = unit if full else _drop_in_name(unit, drop_in, stored)
         target, files = path_of(paths, name), _files(index, unit, stored)
         fragment = next((path for path in files if path.suffix != ".conf"), None)
         if index.find(unit).is_masked:
@@ -139,6 +139,8 @@ def edit(
         drafts[name] = text if full else b"%s\n\n%s\n%s" % (text, MARKER, others)
     if stdin:
         drafts = dict.fromkeys(drafts, sys.stdin.buffer.read())
+    else:  # refuse before the user has done the work
+        consent(propose(session, dict.fromkeys(drafts, b""), ()).foreign_files(), may_replace=force)
     directory = Path(tempfile.mkdtemp(prefix="synodctl-edit-"))
     try:
         edited = _edit(directory, drafts, has_editor=not stdin)
@@ -146,13 +148,19 @@ def edit(
         if any(now.get(name) != stored.get(name) for name in drafts):
             raise RefusedError("another command has changed the file meanwhile; nothing was installed")
         if edited:
-            apply_everywhere(session, edited)
+            apply_everywhere(session, edited, may_replace=force)
         else:
             session.output.note("The file is empty, so nothing was changed; see also: synodctl revert")
     except SynodError:
         session.output.note(f"The edited files are kept in {directory}.")
         raise
     shutil.rmtree(directory)
+
+
+def _drop_in_name(unit: str, given: str | None, stored: Mapping[str, bytes]) -> str:
+    """Leave override.conf to systemctl edit, unless the cluster has one, as version 0.1 has written it."""
+    default = "override" if f"{unit}.d/override.conf" in stored else "cluster"
+    return f"{unit}.d/{(given or default).removesuffix('.conf')}.conf"
 
 
 def _edit(directory: Path, drafts: Mapping[str, bytes], *, has_editor: bool) -> list[Path]:

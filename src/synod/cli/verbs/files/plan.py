@@ -2,7 +2,7 @@
 """``synodctl plan``: predicts the effect of changed unit files, on a copy of the replicated state."""
 
 from base64 import b64decode
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from hashlib import sha256
 from pathlib import Path
@@ -12,8 +12,9 @@ import click
 
 from synod.api import methods
 from synod.api.client import BAD_REPLY, BadReplyError
-from synod.api.parameters import UnitsParams
-from synod.api.replies import Duration
+from synod.api.parameters import StateParams, UnitsParams
+from synod.api.reasons import first_names
+from synod.api.replies import Duration, NodeSurvey
 from synod.base.codec import MalformedError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
@@ -23,6 +24,7 @@ from synod.cli.verbs.files import checks
 from synod.config.edits import Edit, edits, subject
 from synod.config.settings import load_host
 from synod.host.paths import Paths
+from synod.host.unit_files import digest
 from synod.model.snapshot import decode_state
 from synod.model.state import ClusterState
 from synod.planner.whatif.downtime import Span, Times, downtimes
@@ -45,6 +47,36 @@ class Proposal:
     files: Mapping[str, bytes]
     """The contents of the files, by the name under which they are installed."""
     edits: Sequence[Edit]
+    surveys: Mapping[str, NodeSurvey | None]
+    """What each node has answered about the files and their units; empty without files."""
+
+    def foreign_files(self, nodes: Collection[str] | None = None) -> list[str]:
+        """Describe each file that would replace a foreign one on any of these nodes, by default of all.
+
+        A distributed file that was changed later does not count: to apply it again is the way to repair it.
+        """
+        found: dict[str, list[str]] = {}
+        for node, one in self.surveys.items():
+            for name in one["foreign"] if one is not None and (nodes is None or node in nodes) else ():
+                if name not in self.state.files.contents:
+                    found.setdefault(name, []).append(node)
+        return [f"{name} on {first_names(on, ', ')}" for name, on in found.items()]
+
+    def extra_instances(self) -> Iterator[str]:
+        """Yield advice on each unit that runs on more nodes than its first annotation allows."""
+        for edit in self.edits:
+            spec, row = edit.spec, self.state.rows.get(edit.unit)
+            if spec is None or not spec.is_exclusive or (row is not None and row.spec is not None):
+                continue
+            on = [
+                node for node, one in self.surveys.items() if one is not None and edit.unit in one["active"]
+            ]
+            if spec.instances is not None and len(on) > spec.instances:
+                yield (
+                    f"{edit.unit} already runs on {first_names(on, ', ')}, which is a conflict with "
+                    f"Instances={spec.instances}. Choose the copies that end, and on their nodes run: "
+                    f"systemctl stop {edit.unit}"
+                )
 
     @property
     def plan_id(self) -> str:
@@ -62,7 +94,10 @@ def propose(
 
     ``Proposal.active`` covers the units of these files, and ``units``.
     """
-    answer = session.query(methods.STATE, UnitsParams(units=[*dict.fromkeys(map(subject, files)), *units]))
+    params = StateParams(units=[*dict.fromkeys(map(subject, files)), *units])
+    if contents:
+        params["files"] = {name: digest(data) for name, data in contents.items()}
+    answer = session.query(methods.STATE, params)
     try:
         state = decode_state(b64decode(answer["image"], validate=True))
     except (MalformedError, ValueError):
@@ -74,6 +109,7 @@ def propose(
         active=[UnitName(name) for name in answer["active"]],
         files=contents,
         edits=edits(root, files, list(state.rows), load_host(root)),
+        surveys=answer.get("surveys", {}),
     )
 
 
@@ -88,7 +124,11 @@ def plan(session: Session, given: tuple[Path, ...]) -> int:
     contents = checks.read(files)
     with checks.unit_files(files) as units:
         found = propose(session, contents, units)
+    warnings = [f"{one} was not installed by Synod; apply needs --force." for one in found.foreign_files()]
+    warnings += found.extra_instances()
     is_idle = all(one.action is Action.NOTHING for one in show(session, found))
+    for warning in warnings:
+        session.output.warning(warning)
     return ExitStatus.SUCCESS if is_idle else ExitStatus.CHANGES_PENDING
 
 
