@@ -171,7 +171,7 @@ class Row:
     done_for: int | None = None
     """The revision that ``oneshot_results`` satisfy; None if they are not sufficient."""
     stopping: dict[NodeName, UnitName] = field(default_factory=dict)
-    """The nodes where the unit has been up since a stop reached it, each with the unit that was stopped."""
+    """The nodes where the unit may be up since a stop reached it, each with the unit that was stopped."""
     errors: dict[NodeName, str] = field(default_factory=dict)
     """The nodes in ``reports`` where an error in the unit's files keeps it from starting, with the error."""
     must_stop_for_ticket: bool = False

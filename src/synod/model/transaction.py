@@ -486,7 +486,12 @@ class Transaction:
             yield from self._edges.stopped_with.get(row.unit, ())
 
     def _note_stopping(self, row: Row) -> None:
-        """Record in ``Row.stopping`` where a stop finds its unit, or per-node dependents, still up."""
+        """Record in ``Row.stopping`` where a stop finds its unit, or per-node dependents, still up.
+
+        A grant counts as well: its node may be lost after the start, and before its report.
+        """
+        if self.level >= PROVIDERS_LEVEL:
+            row.stopping |= {grant.node: row.unit for grant in row.grants.values()}
         for one in propagate_stop(self._rows, self._edges, [row.unit], may_run):
             if one is row or one.is_per_node:
                 one.stopping |= {node: row.unit for node, seen in one.observed.items() if seen in UP_STATES}

@@ -40,6 +40,20 @@ def test_its_node_has_no_power(instances: int | None, seconds: int, key: str) ->
     comes_back(world)
 
 
+@pytest.mark.parametrize("node", "ab")
+@BOTH
+def test_its_node_loses_power_before_the_log_knows_that_both_are_up(
+    instances: int | None, node: str
+) -> None:
+    world = cluster(on("db", node), on("web", "c", instances=instances, requires="db", after="db"))
+    world.run(3 * SEC)
+    world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
+    world.run_until(lambda: where(world, "web") == "c", "web is up")
+    world[node].power_cut()
+    assert synodctl(world, "c", STOP).status == 0
+    becomes(world, lambda: not where(world, "web"), "web is down")
+
+
 @BOTH
 def test_it_waits_to_be_recovered(instances: int | None) -> None:
     db = on("db", "a", "b", prefer="b:100", after="disk")
