@@ -40,6 +40,7 @@ def test_a_node_that_missed_an_annotation_keeps_no_second_instance(new_lab: Clus
         assert f"'{unit}' ran on node3 without a grant" in cluster.journal("node3", "-u", "synod.service")
     assert "/srv/data" not in cluster.ok("node3", "cat", "/proc/1/mounts")
     cluster.write_units(by_hand, ["node3"])
+    cluster.wait_reported(["only.service"], ["node3"])
     cluster.ok("node1", "synodctl", "start", "--wait", "only.service")
     assert (cluster.active("only.service"), cluster.invocation("node3", "only.service")) == (
         ["node3"],
