@@ -68,6 +68,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "crm_programs": "/usr/lib/synod/crm",
         "quadlets": "/etc/containers/systemd",
         "undo_record": "/var/lib/synod/files-undo.json",
+        "installed_files": "/var/lib/synod/files-installed.json",
     }
 
 
