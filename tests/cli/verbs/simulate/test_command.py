@@ -140,6 +140,12 @@ def test_a_larger_side_without_the_voters_stops(synodctl: Synodctl, tmp_path: Pa
             6,
             "DIR/a.cont",
         ),
+        (
+            "--kill node1",
+            {"web.service": "[X-Synod]\nRequires=bd.service\nAfter=bd.service\n"},
+            6,
+            "cannot simulate 'bd.service', which 'web.service' needs: DIR has no such annotated unit",
+        ),
         ("--kill node1", {"synod.conf": "[Cluster]\nLeaseSec=x\n"}, 6, "DIR/synod.conf:2: "),
         ("--kill node1", {"a.fence": "[Device]\n"}, 6, "DIR/a.fence: [Device] Agent= is missing"),
     ],

@@ -9,7 +9,7 @@ from typing import Final
 import click
 from click.shell_completion import CompletionItem
 
-from synod.base.errors import NoSuchObjectError, UsageError
+from synod.base.errors import ConfigError, NoSuchObjectError, UsageError
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.cli.common import names
@@ -144,6 +144,7 @@ def simulate(
         raise UsageError("--nodes, --witness and --attribute need a directory of unit files")
     else:
         model, assumptions = read_cluster(session)
+    _require_loaded(model, directory)
     failures = _failures(model, kill, partition)
     model = replace(
         model,
@@ -171,6 +172,21 @@ def simulate(
             assumptions=[*_assumptions(settled), *assumptions],
         ),
     )
+
+
+def _require_loaded(model: ClusterModel, directory: Path | None) -> None:
+    """Raise ConfigError if the model lacks a unit, so that the result would hide what depends on it."""
+    state = model.state
+    for unit, row in sorted(state.rows.items()):
+        if row.spec is None and row.reports:
+            raise ConfigError(f"cannot simulate '{unit}': {state.absence(unit)}")
+        for name in (*row.spec.needed, *row.spec.colocate_with) if row.spec is not None else ():
+            if not state.is_adopted(name):
+                absent = f"{directory} has no such annotated unit; add its file, or a drop-in with [X-Synod]"
+                raise ConfigError(
+                    f"cannot simulate '{name}', which '{unit}' needs: "
+                    f"{absent if directory else state.absence(name)}"
+                )
 
 
 def _failures(model: ClusterModel, kill: Nodes, partition: Nodes) -> list[tuple[FailureKind, Nodes]]:
