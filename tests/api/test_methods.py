@@ -13,7 +13,7 @@ ADMITTED = {
     Access.ANYONE: "status metrics quorum bounds show why history "
     "list-nodes list-units list-dependencies list-sites list-tickets list-locks",
     Access.POLKIT: "start stop restart move reset-failed drain undrain set-attribute ticket "
-    "start-together pause resume acknowledge",
+    "start-together reload pause resume acknowledge",
     Access.BUS: "snapshot wait-change public-state events inhibit acknowledge-fencing lock lock-holder",
     Access.GROUPS: "group-view group-commit",
 }

@@ -42,6 +42,7 @@ CHANGES = {
     ("restart", "db"): ("restart", {"unit": "db.service"}),
     ("restart", "db", "--wait"): ("restart", {"unit": "db.service"}),
     ("restart", "db", "--rolling"): ("restart", {"unit": "db.service", "rolling": True}),
+    ("reload", "db"): ("reload", {"unit": "db.service"}),
     ("move", "db", "node2"): ("move", {"unit": "db.service", "node": "node2", "wait": False}),
     ("move", "db", "--wait"): ("move", {"unit": "db.service", "node": None, "wait": True}),
     ("adopt", "db", "--from", "node2"): ("adopt", {"unit": "db.service", "node": "node2"}),
@@ -113,6 +114,11 @@ QUERIES = {
         {"unit": "db.service"},
         complete(UnitDetails, {"instances": [{"node": "n", "state": "active"}]}),
     ),
+    ("is-active", "db"): (
+        "show",
+        {"unit": "db.service"},
+        complete(UnitDetails, {"instances": [{"node": "n", "state": "active"}]}),
+    ),
     ("inventory",): (
         "status",
         {},
@@ -150,6 +156,30 @@ def test_check_attribute(agent: ScriptedAgent, synodctl: Synodctl, words: str, s
     nodes = [{"name": f"n{number}", "attributes": {"up": str(number)}} for number in range(3)]
     agent.answers(final(data=complete(Status, {"node": "n1", "nodes": nodes})))
     assert synodctl("check-attribute", *words.split()).status == status
+
+
+@pytest.mark.parametrize(
+    ("units", "printed", "status"),
+    [
+        ("failed,active", "active", 0),
+        ("failed reloading", "failed reloading", 0),
+        ("activating inactive", "activating inactive", 3),
+        ("absent inactive", "inactive inactive", 3),
+        ("absent", "inactive", 4),
+        ("unknown,failed", "unknown", 4),
+    ],
+)
+def test_is_active(agent: ScriptedAgent, synodctl: Synodctl, units: str, printed: str, status: int) -> None:
+    def reply(states: str) -> bytes:
+        if states == "absent":
+            return final(ExitStatus.NO_SUCH_UNIT, "it is unknown")
+        instances = [{"state": state} for state in states.split(",")]
+        return final(data=complete(UnitDetails, {"health": "ok", "instances": instances}))
+
+    for options, lines in ((), printed.split()), (("-q",), []):
+        agent.answers(*map(reply, units.split()))
+        ran = synodctl("is-active", *options, *(f"u{number}" for number, _ in enumerate(units.split())))
+        assert (ran.status, ran.out.split()) == (status, lines)
 
 
 @pytest.mark.parametrize("words", CHANGES, ids=" ".join)

@@ -101,6 +101,10 @@ RESTART: Final = Method(
     "restart", parameters.RestartParams, None, Access.POLKIT, manage_units, record="restart {unit}"
 )
 """It always waits."""
+RELOAD: Final = Method(
+    "reload", parameters.UnitParams, None, Access.POLKIT, manage_units, record="reload {unit}"
+)
+"""It always waits."""
 MOVE: Final = Method(
     "move", parameters.MoveParams, None, Access.POLKIT, manage_units, record="move {unit} {node}"
 )

@@ -324,6 +324,13 @@ TicketInfo = LocalTicket | SharedTicket
 """An item of ``list-tickets``."""
 
 
+def active_state(unit: UnitInfo) -> str:
+    """Return a unit's ActiveState in the cluster: the first of a fixed order that some instance has."""
+    order = ("active", "reloading", "unknown", "activating", "auto-restart", "deactivating", "failed")
+    states = {one["state"] for one in unit["instances"]} | ({"unknown"} & {unit["health"]})
+    return next((state for state in order if state in states), "inactive")
+
+
 def is_shared(ticket: TicketInfo) -> TypeGuard[SharedTicket]:
     """Return whether the sites share a ticket."""
     return ticket.keys() >= SharedTicket.__required_keys__

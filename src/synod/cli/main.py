@@ -176,14 +176,24 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
 GROUPS: Final = (
     (
         "Inspection",
-        ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds", "quorum"),
+        (
+            "status",
+            "list-nodes",
+            "list-units",
+            "list-tickets",
+            "show",
+            "is-active",
+            "why",
+            "bounds",
+            "quorum",
+        ),
     ),
     (
         "Problems",
         ("logs", "monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed"),
     ),
     ("Analysis", ("list-dependencies", "dot", "critical-chain", "plot")),
-    ("Units", ("start", "stop", "restart", "move", "rebalance", "adopt")),
+    ("Units", ("start", "stop", "restart", "reload", "move", "rebalance", "adopt")),
     (
         "Nodes",
         (

@@ -38,6 +38,7 @@ from synod.engine.protocol.requests import (
     PauseAll,
     PowerOffAll,
     PropertyRequest,
+    ReloadUnits,
     Remove,
     Request,
     ResetFailures,
@@ -113,7 +114,9 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             view.outbox.put(Reply(client=client, status=ExitStatus.NOT_QUORATE, text=text))
 
         # Units
-        case StartUnits() | StopUnits() | RestartUnits() | MoveTo() if not state.is_adopted(request.unit):
+        case StartUnits() | StopUnits() | RestartUnits() | ReloadUnits() | MoveTo() if not state.is_adopted(
+            request.unit
+        ):
             text = state.absence(request.unit)
             view.outbox.put(Reply(client=client, status=ExitStatus.NO_SUCH_UNIT, text=text))
         case StartUnits() | StopUnits():
@@ -128,6 +131,10 @@ def route_request(  # noqa: C901 (a table, one case per kind)
                 # As with systemctl, restarting a unit that is not running starts it.
                 start = StartUnits(unit=request.unit, is_waiting=True, user=request.user)
                 components.start_requests.handle(client, start)
+        case ReloadUnits():
+            if not components.remote_jobs.submit(client, request.unit, "reload"):
+                text = f"{request.unit} is not active on any node, and cannot be reloaded"
+                view.outbox.put(Reply(client=client, status=ExitStatus.FAILURE, text=text))
         case MoveTo():
             administration.move(client, request)
         case Adopt():

@@ -5,7 +5,7 @@ import pytest
 
 from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
-from synod.engine.protocol.requests import RestartUnits, StartUnits
+from synod.engine.protocol.requests import ReloadUnits, RestartUnits, StartUnits
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 
@@ -35,3 +35,13 @@ def test_a_stream_reset_loses_no_remote_job() -> None:
     world.run(1500 * MSEC)
     world.network.heal_all()
     assert world.wait(call, 25 * SEC).status == ExitStatus.SUCCESS
+
+
+def test_a_reload_reaches_every_instance_and_starts_none() -> None:
+    world, reload = cluster(on("db", "b", "c", instances=None)), ReloadUnits(unit=u("db"))
+    assert synodctl(world, "a", reload).status == ExitStatus.FAILURE
+    assert where(world, "db") == ""
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(2 * SEC)
+    assert synodctl(world, "a", reload).status == 0
+    assert [world[node].services.reloads(u("db")) for node in "bc"] == [1, 1]

@@ -126,6 +126,12 @@ async def restart(call: Call, params: RestartParams) -> Pending[None]:
     return call.submit(requests.RestartUnits(unit=unit, user=call.user, is_rolling=is_rolling))
 
 
+@serves(methods.RELOAD)
+async def reload(call: Call, params: UnitParams) -> Pending[None]:
+    """Reload every instance of a unit."""
+    return call.submit(requests.ReloadUnits(unit=await _introduced(call, params)))
+
+
 @serves(methods.MOVE)
 async def move(call: Call, params: MoveParams) -> Pending[None]:
     """Move a unit, and those that are colocated with it."""

@@ -31,7 +31,7 @@ from synod.engine.protocol.events import (
 )
 from synod.host import in_use
 from synod.host.systemd import stop_origins
-from synod.host.systemd.bus import NotDeliveredError, proves_absence
+from synod.host.systemd.bus import CallError, NotDeliveredError, proves_absence
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations, timeout
 from synod.host.systemd.jobs import JobMissedError
@@ -65,6 +65,7 @@ _REFUSALS: Final = {
     "concurrency": "its slice has reached its limit of active units",
 }
 """The results of jobs that PID 1 has not run. Source: org.freedesktop.systemd1(5), JobRemoved."""
+_NOT_APPLICABLE: Final = "org.freedesktop.systemd1.JobTypeNotApplicable"
 _URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@")
 _LEAVES_NOTHING: Final = "synod-mount-users@"
 """This oneshot is inactive after a successful job. A read would load it again, while a move waits."""
@@ -275,7 +276,8 @@ class JobRunner:
         except (IndefiniteError, NotDeliveredError) as error:
             return "unknown", str(error)
         except SynodError as error:
-            return "error", str(error)
+            is_inapplicable = isinstance(error, CallError) and error.name == _NOT_APPLICABLE
+            return "inapplicable" if is_inapplicable and effect.verb == "reload" else "error", str(error)
         if job.result == "dependency":
             with contextlib.suppress(SynodError):
                 return job.result, await stop_origins.find_failed_requirement(self._manager, effect.unit)

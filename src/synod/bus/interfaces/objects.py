@@ -18,7 +18,7 @@ from synod.api.parameters import (
     TicketParams,
     UnitsParams,
 )
-from synod.api.replies import NodeInfo, TicketInfo, UnitInfo, is_shared
+from synod.api.replies import NodeInfo, TicketInfo, UnitInfo, active_state, is_shared
 from synod.base.errors import NoSuchObjectError
 from synod.bus.callers import Call
 from synod.bus.changes import change
@@ -28,8 +28,6 @@ from synod.bus.service import Interface, Service
 from synod.client.connection import ROOT
 
 UNKNOWN: Final = "unknown"
-_PRECEDENCE: Final = ("active", "reloading", UNKNOWN, "activating", "auto-restart", "deactivating", "failed")
-"""A unit's ActiveState is the first of these that some instance has."""
 
 Properties = Mapping[str, object]
 _RowT = TypeVar("_RowT")
@@ -107,11 +105,10 @@ class Unit(Listed[UnitInfo]):
     def describe(self, row: UnitInfo) -> Properties:
         """Return the properties for a row of ``list-units``."""
         instances = {one["node"]: one["state"] for one in row["instances"]}
-        states = {*instances.values(), UNKNOWN if row["health"] == UNKNOWN else "inactive"}
         return {
             "Id": row["unit"],
             "DesiredState": row["desired"],
-            "ActiveState": next((state for state in _PRECEDENCE if state in states), "inactive"),
+            "ActiveState": active_state(row),
             "Nodes": row["placed_on"],
             "Instances": instances,
             "Health": row["health"],

@@ -27,6 +27,7 @@ _READS_INPUT: Final = ("join", "site", "group", "lock", "lab")
 _CHANGES_NOTHING: Final = (
     *(name for name, method in METHODS.items() if method.access is Access.ANYONE),
     "monitor",
+    "is-active",
     "get-attribute",
     "list-tokens",
     "plan",

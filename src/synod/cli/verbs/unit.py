@@ -21,7 +21,7 @@ from synod.api.parameters import (
     UnitParams,
 )
 from synod.api.reasons import NAMES_MAX, first_names, without_subject
-from synod.api.replies import UnitBounds, UnitInfo, is_shared
+from synod.api.replies import UnitBounds, UnitInfo, active_state, is_shared
 from synod.base.errors import IndefiniteError, NoAgentError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.usec import Usec, format_span
@@ -37,12 +37,14 @@ BOUND_COLUMNS = ("UNIT", "MAX-TAKEOVER", "MAX-TAKEOVER-FROM-LEADER", "MAX-PAUSE"
 TICKET_COLUMNS = ("TICKET", "STOP-AFTER", "KILL-AFTER", "RESET-AFTER", "TAKEOVER-AFTER")
 UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
 UNKNOWN = "unknown"
+STATUS_UNKNOWN: Final = 4
+"""The exit status of is-active for a unit or a state that is unknown. Source: systemctl(1), EXIT STATUS."""
 LOCAL_ONLY = "state on this node only; the cluster's state is unknown"
 _LOCAL_PROPERTIES: Final = ("unit", "desired", "instances", "placed_on", "reason", "failed")
 _MAY_HAVE_A_CAUSE: Final = (ExitStatus.FAILURE, ExitStatus.UNSATISFIABLE)
 
 Rows = list[UnitInfo]
-_JobT = TypeVar("_JobT", bound=JobParams)
+_JobT = TypeVar("_JobT", bound=UnitParams)
 
 
 @click.command("list-units")
@@ -83,6 +85,31 @@ def show(session: Session, unit: str) -> None:
         session.output.data(data)
     else:
         session.output.properties(data)
+
+
+@click.command("is-active")
+@units_argument
+@request_options
+@pass_session
+def is_active(session: Session, units: tuple[str, ...]) -> int:
+    """Print the state of units in the cluster; exit with 0 if one is active on some node."""
+    rows = [_details_if_known(session, unit) for unit in units]
+    states = [active_state(row) if row is not None else "inactive" for row in rows]
+    for state in () if session.output.is_quiet else states:
+        session.output.line(state, like=state)
+    if "active" in states or "reloading" in states:
+        return ExitStatus.SUCCESS
+    return STATUS_UNKNOWN if UNKNOWN in states or not any(rows) else ExitStatus.NOT_ACTIVE
+
+
+def _details_if_known(session: Session, unit: str) -> UnitInfo | None:
+    try:
+        return session.query(methods.SHOW, UnitParams(unit=unit))
+    except AgentError as error:
+        if error.status != ExitStatus.NO_SUCH_UNIT:
+            raise
+        session.output.note(with_suggestion(error))
+        return None
 
 
 @click.command()
@@ -139,6 +166,15 @@ def restart(session: Session, units: tuple[str, ...], wait: bool, rolling: bool)
     for unit in dict.fromkeys(units):
         session.change(methods.RESTART, RestartParams(unit=unit, rolling=True), waits_for_units=True)
     return 0
+
+
+@click.command()
+@units_argument
+@request_options
+@pass_session
+def reload(session: Session, units: tuple[str, ...]) -> int:
+    """Make units reload their configuration on every node that runs them."""
+    return _change_each(session, methods.RELOAD, [UnitParams(unit=unit) for unit in units], waits=True)
 
 
 def _change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT], *, waits: bool) -> int:
@@ -255,7 +291,7 @@ def span(usec: int | None) -> str:
     return "never" if usec is None else format_span(Usec(usec))
 
 
-COMMANDS = (list_units, show, list_bounds, start, stop, restart, move, adopt)
+COMMANDS = (list_units, show, is_active, list_bounds, start, stop, restart, reload, move, adopt)
 
 
 @contextlib.contextmanager

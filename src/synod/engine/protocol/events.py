@@ -178,6 +178,7 @@ class JobDone:
     ``result`` is a systemd job result, or has one of these values:
 
     - ``error``: no job was created, and ``text`` has the reason.
+    - ``inapplicable``: the same for the reload of a unit that supports none, which is no fault of the unit.
     - ``missed``: the job existed, but its end was not observed.
     - ``unknown``: PID 1 may never have received the request.
 
@@ -191,8 +192,8 @@ class JobDone:
 
     @property
     def refusal(self) -> str:
-        """Why PID 1 has not run the job, as a clause; empty if it has, or if that is unknown."""
-        return "" if self.result in ("missed", "unknown") else self.text.removesuffix(".")
+        """Why PID 1 has not run the job, as a clause; empty if it has, or if no fault is known."""
+        return "" if self.result in ("inapplicable", "missed", "unknown") else self.text.removesuffix(".")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -203,6 +203,13 @@ class RestartUnits:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReloadUnits:
+    """``synodctl reload UNIT``, on every node that runs it."""
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MoveTo:
     """``synodctl move UNIT [NODE]``. With ``is_waiting`` the reply comes when the move has ended."""
 
@@ -422,4 +429,5 @@ Request = (
     | NoteCheckError
     | HealthCheckPassed
     | NodeChecked
+    | ReloadUnits
 )
