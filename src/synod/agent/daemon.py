@@ -371,7 +371,7 @@ class Daemon:
                 migration=Migration(settings, files, membership, self._moved.put_nowait),
             )
             undo.pop_all()
-        self._events.attach(self.member)
+        self._events.attach(self.member, self._unit_monitor, self._journal)
         networks.serve_peers(self.member.calls)
         survey.serve_peers(self, self.member.calls)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)

@@ -4,6 +4,7 @@
 import pytest
 
 from harness.cluster import Cluster
+from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -28,3 +29,27 @@ def test_reload_and_is_active(cluster: Cluster) -> None:
 
         assert synodctl("reload", "old") == (1, "")
         cluster.stays(lambda: cluster.show("old.service")["health"] == "ok", "the mistake is no fault", 1)
+
+
+@BOTH_RELEASES
+def test_systemctl_status_follows_the_unit_and_explains_a_useless_job(cluster: Cluster) -> None:
+    def ends_with(text: str, node: str = "node3") -> None:
+        def last_line() -> str:
+            return cluster.run(node, "systemctl", "status", "--full", "far.service").stdout.splitlines()[-1]
+
+        cluster.wait(lambda: text in last_line(), f"the status on {node} ends with '{text}'")
+
+    with cluster.units({"far.service": PLAIN}):
+        cluster.ok("node1", "systemctl", "start", "far.service")
+        ends_with("far.service runs on node1.")
+        cluster.ok("node3", "systemctl", "stop", "far.service")
+        ends_with("no effect on node1; use: synodctl stop far.service")
+        cluster.ok("node3", "synodctl", "move", "--wait", "far.service", "node2")
+        for node in "node1", "node3":
+            ends_with("far.service runs on node2.", node)
+        cluster.ok("node3", "systemctl", "restart", "far.service")
+        cluster.wait(lambda: "no effect on node2" in cluster.journal("node3", "-u", "far.service"), "a hint")
+        assert "no effect" not in cluster.journal("node1", "-u", "far.service")
+        assert "runs on node1." not in cluster.ok("node3", "synodctl", "logs", "far.service")
+        cluster.ok("node2", "systemctl", "stop", "far.service")
+        ends_with("far.service runs on no node.")

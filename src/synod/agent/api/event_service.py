@@ -9,6 +9,8 @@ from synod.agent.api.inhibitors import HolderWatch
 from synod.agent.history.diagnostics import Diagnostics
 from synod.agent.history.service import HistoryService
 from synod.agent.local.clock import wall_clock
+from synod.agent.local.unit_monitor import UnitMonitor
+from synod.agent.member.placement_lines import PlacementLines
 from synod.agent.member.runtime import RunningMember
 from synod.api import methods
 from synod.api.parameters import (
@@ -25,6 +27,7 @@ from synod.base.errors import NoSuchObjectError, NotQuorateError, UsageError
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import Commit
 from synod.engine.status.event_history import EventHistory
+from synod.host.journal import Journal
 from synod.host.paths import Paths
 from synod.log.wal.wal import FILE
 from synod.model.events.records import NOW, Cursor
@@ -42,7 +45,7 @@ class EventService:
         self._paths = paths
         self._holders: HolderWatch | None = None
 
-    def attach(self, member: RunningMember) -> None:
+    def attach(self, member: RunningMember, unit_monitor: UnitMonitor, journal: Journal) -> None:
         """Follow a new member, which must not have applied an entry yet."""
         node, paths = member.node, self._paths
         self._events = EventHistory(node, member.membership.cluster_id, wall_clock)
@@ -56,6 +59,10 @@ class EventService:
         self._diagnostics = Diagnostics(node.view.me, member.calls, shares_output=self._shares_output)
         member.run_until_stopped(self._history.run())
         member.observe(self._notice)
+        lines = PlacementLines(node.view, self._events, journal)
+        unit_monitor.job_done = lines.job_done
+        member.run_until_stopped(lines.run())
+        member.observe(lines.notice)
 
     def _notice(self) -> None:
         if self._events.observe() and self._holders is not None:

@@ -161,6 +161,8 @@ class UnitMonitor:
         """Alias -> unit, for all units of this node, as of the last read."""
         self.templates: list[UnitName] = []
         """The annotated templates of this node, as of the last read."""
+        self.job_done: Callable[[UnitName], None] = lambda _: None
+        """Gets each watched unit of which a job has succeeded."""
         self.called_off = asyncio.Event()
         """Set when a shutdown that had begun is canceled."""
         self.must_power_off = asyncio.Event()
@@ -302,9 +304,11 @@ class UnitMonitor:
             self._device_waits.review()
 
     def on_job_removed(self, job: JobResult) -> None:
-        """Report a watched unit's job that was canceled or timed out. Other results go to their callers."""
+        """Report the end of a watched unit's job. The engine gets the results of its own from JobRunner."""
         if job.result in ("canceled", "timeout") and job.unit in self._watched:
             self._feed(JobDropped(unit=job.unit, is_late=job.result == "timeout"))
+        if job.result == "done" and job.unit in self._watched:
+            self.job_done(job.unit)
         if job.unit.startswith("synod-gate@"):
             self._device_waits.review()
 
