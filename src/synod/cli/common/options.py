@@ -36,6 +36,14 @@ class Session:
     output: Output = field(default_factory=Output)
     timeout_usec: Usec | None = None
     may_ask_password: bool = True
+    may_page: bool = True
+
+    def open_pager(self) -> None:
+        """Page the rest of the verb's output if it is long. The verb must neither prompt nor follow."""
+        if self.may_page and sys.stdout.isatty():
+            from synod.cli.common.pager import paged  # a script starts faster without it
+
+            click.get_current_context().with_resource(paged())
 
     @overload
     def query(self, method: Method[NoParams, ReplyT]) -> ReplyT: ...
@@ -165,8 +173,8 @@ def use_utc() -> None:
     time.tzset()
 
 
-def _ignore(_: Session, __: bool) -> None:
-    """Do nothing. Output is never paged; --no-pager exists for compatibility with systemctl."""
+def _forbid_pager(session: Session, _: bool) -> None:
+    session.may_page = False
 
 
 json_option = click.option(
@@ -188,8 +196,8 @@ no_pager_option = click.option(
     "--no-pager",
     is_flag=True,
     expose_value=False,
-    callback=_stores(_ignore),
-    help="Accepted for compatibility: output is never paged.",
+    callback=_stores(_forbid_pager),
+    help="Do not show long output in a pager.",
 )
 utc_option = click.option(
     "--utc",

@@ -2,7 +2,7 @@
 """Formats and prints the output of synodctl: tables, properties, JSON and colours.
 
 Data goes to standard output, and messages go to standard error. Control characters are escaped, because much
-of the text comes from other programs. Output is never paged.
+of the text comes from other programs.
 """
 
 import contextlib

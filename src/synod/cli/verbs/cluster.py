@@ -381,6 +381,7 @@ def check_attribute(session: Session, conditions: tuple[str, ...]) -> None:
 @pass_session
 def list_nodes(session: Session) -> None:
     """List the nodes of the cluster."""
+    session.open_pager()
     data = session.query(methods.LIST_NODES)
     if session.output.is_json:
         session.output.data(data)

@@ -52,6 +52,7 @@ def check(session: Session, file: Path | None) -> None:
 @pass_session
 def dump(session: Session, file: Path | None) -> None:
     """Print the contents of a log file, in the order in which they were written."""
+    session.open_pager()
     with _log_file(file) as path:
         facts = inspect.dump(path)
         if session.output.is_json:

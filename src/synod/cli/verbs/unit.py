@@ -54,6 +54,7 @@ _JobT = TypeVar("_JobT", bound=UnitParams)
 @pass_session
 def list_units(session: Session, failed: bool) -> None:
     """List the units that the cluster manages, where they are placed and why."""
+    session.open_pager()
 
     def selected(rows: Rows) -> Rows:
         return [row for row in rows if not failed or row["failed"]]
@@ -73,6 +74,7 @@ def list_units(session: Session, failed: bool) -> None:
 @pass_session
 def show(session: Session, unit: str) -> None:
     """Show all properties that the cluster has for a unit."""
+    session.open_pager()
 
     def print_local(output: Output, rows: Rows) -> None:
         for row in rows:
@@ -239,6 +241,7 @@ def list_bounds(session: Session) -> None:
     is "never", REASON explains why. The unit keeps running through a pause of machines of up to
     MAX-PAUSE, and through an outage of the whole network of up to MAX-OUTAGE.
     """
+    session.open_pager()
     data = session.query(methods.BOUNDS)
     if session.output.is_json:
         session.output.data(data)

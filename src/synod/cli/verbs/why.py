@@ -49,6 +49,7 @@ from synod.planner.whatif.dry_run import DryRun
 @pass_session
 def why(session: Session, unit: str, node: str | None, when: str | None) -> None:
     """Explain why a unit runs where it does, or why it is not running, node by node."""
+    session.open_pager()
     if when is not None:
         answer = recall(session, UnitName(unit), when)
     else:

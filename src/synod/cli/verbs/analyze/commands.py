@@ -31,6 +31,7 @@ _node_option = click.option("--node", type=Node(), metavar="NODE", help="Select 
 @pass_session
 def list_dependencies(session: Session, unit: str | None, reverse: bool) -> None:
     """Show the units that a unit requires or wants, and where they run."""
+    session.open_pager()
     graph = _graph(session)
     lines = tree(graph, unit, is_reverse=reverse)
     if session.output.is_json:

@@ -56,6 +56,7 @@ class UnitOrQuadlet(Unit):
 @pass_session
 def cat(session: Session, units: tuple[str, ...]) -> None:
     """Print the unit files and drop-ins of units."""
+    session.open_pager()
     index, texts = scan(Paths.from_environment().root), []
     for unit in units:
         try:

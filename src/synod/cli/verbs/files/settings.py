@@ -17,6 +17,7 @@ from synod.host.paths import Paths
 @pass_session
 def cat_config(session: Session) -> None:
     """Print the settings of this node and their origin."""
+    session.open_pager()
     loaded = load_settings(Paths.from_environment().root)
     for warning in loaded.warnings:
         session.output.note(warning)

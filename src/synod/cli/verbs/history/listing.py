@@ -35,6 +35,7 @@ def history(
     session: Session, name: str | None, since: str | None, until: str | None, lines: int | None
 ) -> None:
     """Show past events with their times, their causes, and who asked."""
+    session.open_pager()
     begin, end = parse_period(since, until)
     data = read_history(session, "" if name is None else _resolve(session, name), begin, end, lines or 0)
     if session.output.is_json:

@@ -95,6 +95,8 @@ def logs(
     """Show the journal of a unit, merged from all nodes."""
     if follow and until is not None:
         raise UsageError("--follow and --until cannot be combined")
+    if not follow:
+        session.open_pager()
     begin, end = parse_period(since, until)
     count = lines if lines is not None else FOLLOW_LINES if follow and not begin else LINES
     first = UnitLogParams(node="", unit=unit, since=begin, until=end, lines=max(count, 1))

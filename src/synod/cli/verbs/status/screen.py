@@ -48,6 +48,7 @@ def status(session: Session, unit: str | None, is_watching: bool) -> int:
     if is_watching:
         show = partial(_show_unit, session, unit) if unit else partial(_show_cluster, session, is_brief=True)
         watch(session.output, show)
+    session.open_pager()
     if unit is not None:
         return _show_unit(session, unit)
     answer = _show_cluster(session)
