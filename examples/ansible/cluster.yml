@@ -190,18 +190,8 @@
           changed_when: applied.rc == 0 and (applied.stdout | from_json).changed
 
     - name: Start the units
+      synod_unit:
+        name: "{{ item }}"
+        state: started
+      loop: "{{ synod_started_units | default([]) }}"
       when: inventory_hostname == administrator
-      block:
-        - name: Ask whether the units are active
-          ansible.builtin.command:
-            argv: [synodctl, status, --, "{{ item }}"]
-          loop: "{{ synod_started_units | default([]) }}"
-          register: units
-          changed_when: false
-          failed_when: false
-
-        - name: Start the other units
-          ansible.builtin.command:
-            argv: [synodctl, start, --wait, --, "{{ item }}"]
-          loop: "{{ units.results | default([]) | selectattr('rc', 'defined') | selectattr('rc') | map(attribute='item') | list }}"
-          changed_when: true

@@ -180,6 +180,26 @@ def test_the_inventory_follows_a_unit(control: Control) -> None:
         assert groups["_meta"]["hostvars"][node]["synod_node"]["units"] == ["hello.service"]
 
 
+def test_the_module_acts_on_a_unit_of_another_node_once(control: Control) -> None:
+    cluster = control.cluster
+    (home,) = cluster.active("hello.service")
+
+    def is_changed(state: str, *options: str) -> bool:
+        task = ("-m", "synod_unit", "-a", f"name=hello state={state}")
+        other = "node1" if home == "node2" else "node2"
+        return "| CHANGED" in control.run("ansible", other, "--become", *task, *options)
+
+    before = cluster.invocation(home, "hello.service")
+    assert (is_changed("started"), is_changed("stopped", "--check")) == (False, True)
+    assert cluster.invocation(home, "hello.service") == before
+    assert is_changed("restarted")
+    assert cluster.invocation(home, "hello.service") not in (before, "")
+    for state, count in ("stopped", 0), ("started", 1):
+        assert (is_changed(state), is_changed(state)) == (True, False)
+        assert len(cluster.active("hello.service")) == count
+    assert "synod_unit" in control.run("ansible-doc", "synod_unit")
+
+
 def test_each_node_reboots_once_and_alone(control: Control) -> None:
     cluster, before = control.cluster, control.boot_ids()
     # After a boot, this unit starts more slowly than Ansible would reach the next node.
