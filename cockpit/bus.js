@@ -14,8 +14,18 @@ const CALL_TIMEOUT_MSEC = 30_000;
 const DENIED = /\.(AccessDenied|InteractiveAuthorizationRequired)$/;
 const NO_SERVICE = "the bus service does not answer; see: systemctl status synod-bus.service";
 const METHODS = {
-    start: "StartUnit", stop: "StopUnit", move: "MoveUnit", drain: "DrainNode", undrain: "UndrainNode",
+    start: ["StartUnit", "s"],
+    stop: ["StopUnit", "s"],
+    restart: ["RestartUnit", "s"],
+    move: ["MoveUnit", "ss"],
+    reset: ["ResetFailedUnit", "s"],
+    drain: ["DrainNode", "s"],
+    undrain: ["UndrainNode", "s"],
+    acknowledge: ["AcknowledgeAlarm", "t"],
+    pause: ["Pause", ""],
+    resume: ["Resume", ""],
 };
+const JOURNAL_LINES = 50;
 
 /** `isDefinite` is false if a change may have taken effect. */
 function failure(message, isDefinite) {
@@ -38,6 +48,19 @@ function call(client, [iface, method, type], args, timeoutMsec = CALL_TIMEOUT_MS
         timer = setTimeout(() => reject(failure(text, false)), timeoutMsec);
         client.call(ROOT, iface, method, args, { type }).then(resolve, error => reject(translate(error)));
     }).finally(() => clearTimeout(timer));
+}
+
+/** Return the objects that synodctl prints as root, also if its exit status reports a problem. */
+function synodctl(...words) {
+    const options = { superuser: "require", err: "message" };
+    const parse = text => text.split("\n").filter(Boolean).map(line => JSON.parse(line));
+    return new Promise((resolve, reject) => {
+        cockpit.spawn(["synodctl", "--json=short", ...words], options)
+            .then(text => resolve({ rows: parse(text), warning: "" }))
+            .catch((error, text) => text
+                ? resolve({ rows: parse(text), warning: error.message })
+                : reject(new Error(error.message)));
+    });
 }
 
 /** Reads the cluster as the logged-in user, and calls `onSignal` when it may have changed. */
@@ -87,6 +110,13 @@ export class Reader {
         return { target, units };
     }
 
+    /** Return {cause, entries, warning}. The bus offers no journals, so this needs administrative access. */
+    async journal(unit) {
+        const [status, logs] = await Promise.all(
+            [synodctl("status", "--", unit), synodctl("logs", `--lines=${JOURNAL_LINES}`, "--", unit)]);
+        return { cause: status.rows[0].cause ?? [], entries: logs.rows, warning: logs.warning };
+    }
+
     /** Return the object of `synodctl history --json=short`. `untilUsec` is 0 for the latest events. */
     async history(name, untilUsec, lines) {
         return JSON.parse(...await this.#call("ReadHistory", "sttu", [name, 0, untilUsec, lines]));
@@ -117,7 +147,8 @@ export async function perform(verb, args, onProgress) {
     client.addEventListener("close", interrupt);
     client.addEventListener("owner", (_event, owner) => job && !owner && interrupt());
     try {
-        [job] = await call(client, [MANAGER, METHODS[verb], "s".repeat(args.length)], args);
+        const [method, type] = METHODS[verb];
+        [job] = await call(client, [MANAGER, method, type], args.slice(0, type.length));
         return job ? ended.get(job) ?? await end : { result: "done", text: "" };
     } catch (error) {
         return { result: error.isDefinite ? "failed" : "unknown", text: error.message };

@@ -5,7 +5,8 @@
 //   status                  the object of `synodctl status --json=short`; without it, no view is drawn
 //   options                 the parameters in the address
 //   ask(method, ...args)    a Query for a method of Reader, which is read again when the status changes
-//   propose(verb, subject)  opens the dialog of an operation
+//   may                     the set of the user's permissions (permissions.js)
+//   offer(verb, subject)    the button that opens the dialog of an operation, or false without the permission
 
 import { Reader } from "./bus.js";
 import { dependencyView } from "./dependencies.js";
@@ -13,6 +14,7 @@ import { h, render } from "./dom.js";
 import { historyView } from "./history.js";
 import { Operations } from "./operations.js";
 import { overview } from "./overview.js";
+import { followPermissions } from "./permissions.js";
 import { Query } from "./query.js";
 import { followTheme } from "./theme.js";
 import { unitView } from "./unit.js";
@@ -20,7 +22,9 @@ import { capitalize, icon, label, note, notice } from "./widgets.js";
 
 /** The status is also read without a signal, because a node that has failed sends none. */
 const POLL_MSEC = 3000;
-/** The history also changes without the status, as when this node copies events from another. */
+/** A hidden page reads the status only for the badge in the menu. */
+const HIDDEN_POLL_MSEC = 30_000;
+/** The history and the journals also change without the status. */
 const HISTORY_MSEC = 6000;
 /** The signals within this time cause a single call. */
 const TICK_MSEC = 250;
@@ -30,13 +34,17 @@ const VIEWS = new Map([["dependencies", dependencyView], ["history", historyView
 const HEALTH_WORDS = { ok: "Healthy", warning: "Warning", critical: "Critical" };
 
 let signalledAt = 0;
+let may = new Set();
 /** The queries that the screen uses, by method and arguments. */
 let queries = new Map();
 /** The values that the screen shows, by query. */
 let drawn = new Map();
 
 const reader = new Reader(() => { signalledAt = Date.now(); });
-const statusQuery = new Query(() => reader.status(), draw);
+const statusQuery = new Query(() => reader.status(), () => {
+    setBadge(statusQuery.value);
+    draw();
+});
 const operations = new Operations(document.querySelector("dialog"), reader, draw);
 
 function makePage(status, previous) {
@@ -45,19 +53,28 @@ function makePage(status, previous) {
         const key = JSON.stringify([method, args]);
         const query = previous.get(key) ?? new Query(() => reader[method](...args), draw);
         queries.set(key, query);
-        const period = method === "history" && Math.floor(statusQuery.confirmedAt / HISTORY_MSEC);
+        const period = ["history", "journal"].includes(method) &&
+            Math.floor(statusQuery.confirmedAt / HISTORY_MSEC);
         query.follow(`${period} ${version}`, statusQuery.confirmedAt);
         drawn.set(query, query.value);
         return query;
     };
-    const propose = (verb, subject) => operations.propose(verb, subject);
-    return { status, options: cockpit.location.options, ask, propose };
+    const offer = (verb, subject = "") => operations.offer(verb, subject, may, status.quorate);
+    return { status, options: cockpit.location.options, may, ask, offer };
+}
+
+/** Cockpit shows this beside the page's name in its menu. */
+function setBadge(status) {
+    const type = { ok: null, critical: "error" }[status?.health];
+    const title = status?.problems[0]?.text ?? "The state of the cluster is unknown";
+    const badge = type === null ? null : { type: type ?? "warning", title };
+    cockpit.transport.control("notify", { page_status: badge });
 }
 
 function draw() {
-    const status = statusQuery.value;
+    const status = cockpit.hidden ? undefined : statusQuery.value; // a view would make further queries
     const page = status && makePage(status, queries);
-    [queries, drawn] = [new Map(), new Map([[statusQuery, status]])];
+    [queries, drawn] = [new Map(), new Map([[statusQuery, statusQuery.value]])];
     const [path = ""] = cockpit.location.path;
     const view = VIEWS.get(path) ?? overview;
     render(document.querySelector("main"),
@@ -100,7 +117,8 @@ function withoutStatus() {
 
 function tick() {
     const [now, readAt] = [Date.now(), statusQuery.confirmedAt];
-    if (!cockpit.hidden && (signalledAt >= readAt || Math.abs(now - readAt) >= POLL_MSEC))
+    const [afterSignal, without] = cockpit.hidden ? [POLL_MSEC, HIDDEN_POLL_MSEC] : [0, POLL_MSEC];
+    if (Math.abs(now - readAt) >= (signalledAt >= readAt ? afterSignal : without))
         statusQuery.follow(now, now);
     if ([...drawn].some(([query, value]) => query.value !== value)) // a value has become too old
         draw();
@@ -108,7 +126,11 @@ function tick() {
 
 followTheme();
 cockpit.addEventListener("locationchanged", draw);
-cockpit.addEventListener("visibilitychange", tick);
+cockpit.addEventListener("visibilitychange", draw);
+followPermissions(words => {
+    may = words;
+    draw();
+});
 cockpit.transport.wait(tick);
 setInterval(tick, TICK_MSEC);
 draw();

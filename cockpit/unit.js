@@ -1,24 +1,25 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// One unit: why it runs where it does, its dependencies and its events.
+// One unit: why it runs where it does, its journal, its dependencies and its events.
 
 import { dependencyCard } from "./dependencies.js";
 import { h } from "./dom.js";
 import { recentEvents } from "./history.js";
-import { button, capitalize, card, label, loaded, notice, summarize, table } from "./widgets.js";
+import { card, label, loaded, note, notice, summarize, table } from "./widgets.js";
 
 const INFINITY = 1_000_000;
 
-export function unitButtons({ status, propose }, unit) {
+export function unitButtons({ offer }, unit) {
     const { state } = summarize(unit);
     const isStopped = unit.desired === "stopped" && state === "inactive";
-    // A start also helps an active unit that lacks some of its instances.
-    const isStarted = state === "active" && unit.health === "ok";
-    const isUseless = { start: isStarted, stop: isStopped, move: isStopped };
-    return h("div", { class: "buttons" }, ["start", "stop", "move"].map(verb => button(
-        capitalize(verb),
-        () => propose(verb, unit.unit),
-        { "aria-label": `${capitalize(verb)} ${unit.unit}`, isDisabled: isUseless[verb] || !status.quorate },
-    )));
+    const isUseful = {
+        start: state !== "active" || unit.health !== "ok", // it may lack some of its instances
+        stop: !isStopped,
+        restart: state === "active",
+        move: !isStopped && unit.placed_on.length <= 1,
+        reset: unit.failed,
+    };
+    const verbs = Object.keys(isUseful).filter(verb => isUseful[verb]);
+    return h("div", { class: "buttons" }, verbs.map(verb => offer(verb, unit.unit)));
 }
 
 export function unitView(page) {
@@ -30,8 +31,21 @@ export function unitView(page) {
     return [
         card("why", [name, label(tone, state)], unitButtons(page, unit),
             loaded(page.ask("why", name), explanation)),
+        card("journal", "Journal", null, page.may.has("root")
+            ? loaded(page.ask("journal", name), journal)
+            : note("Turn on administrative access to see the journal, and the cause of a failure.")),
         dependencyCard(page, null, other => other === name),
         recentEvents(page, name),
+    ];
+}
+
+function journal({ cause, entries, warning }) {
+    const line = ({ usec, node, program, message }) =>
+        `${new Date(usec / 1000).toLocaleString()} ${node} ${program}: ${message}`;
+    return [
+        cause.length > 0 && h("pre", { id: "cause" }, cause.join("\n")),
+        warning && notice("warning", "The journal is incomplete", warning),
+        entries.length ? h("pre", {}, entries.map(line).join("\n")) : note("No entries."),
     ];
 }
 

@@ -216,9 +216,49 @@ def test_the_events_of_a_unit_warn_of_a_time_without_a_quorum(page: Browser, nod
     page.shows("#history", "The cluster had no quorum from")
 
 
-def test_limited_access_changes_nothing(page: Browser, nodes: Cluster) -> None:
+def test_a_failure_with_its_cause_and_a_badge(page: Browser, nodes: Cluster) -> None:
+    def has_badge() -> bool:
+        return bool(page.script("return top.document.querySelector('#cluster-error, #cluster-warning')"))
+
+    unit = "a-service-with-a-long-name.service"
+    check = "ExecStartPre=/bin/ls /run/licence-key\n"
+    keys = "Nodes=node1\nAfter=db.service\nOnUnitFailure=ignore\n"
+    page.wait(lambda: not has_badge(), "no badge")
+    with nodes.units({unit: f"[X-Synod]\n{keys}{SERVICE}{check}"}):
+        assert nodes.run("node3", "synodctl", "start", "--wait", unit).returncode
+        page.wait(has_badge, "a badge")
+        page.go(f"/unit?name={unit}")
+        page.shows("#cause", "on node1", "cannot access '/run/licence-key'", "status=2")
+        page.shows("#journal", "node1 systemd: Failed to start")
+        page.shows(".graph .name", unit)
+        assert "Restart" not in page.text("#why button")
+        page.screenshot("failure")
+        nodes.ok("node1", "touch", "/run/licence-key")
+        operate(page, f"Reset {unit}")
+        page.wait(lambda: nodes.property("node1", unit, "ActiveState") != "failed", "the reset")
+    page.wait(lambda: not has_badge(), "the badge is gone")
+
+
+def test_restart_pause_and_acknowledge(page: Browser, nodes: Cluster) -> None:
+    before = nodes.invocation("node2", "web.service")
+    operate(page, "Restart web.service")
+    assert nodes.invocation("node2", "web.service") not in (before, "")
+    for verb, is_paused in ("Pause", True), ("Resume", False):
+        operate(page, f"{verb} the cluster")
+        assert nodes.status()["paused"] is is_paused
+    nodes.ok("node2", "touch", "/run/synod/grant/db.service")  # the agent removes it, and raises an alarm
+    nodes.wait(lambda: nodes.status()["alarms"], "an alarm")
+    operate(page, f"Acknowledge alarm {nodes.status()['alarms'][0]['index']}")
+    assert all(alarm["acknowledged"] for alarm in nodes.status()["alarms"])
+
+
+def test_limited_access_offers_only_what_polkit_grants(page: Browser, nodes: Cluster) -> None:
+    rule = 'polkit.addRule(function (a) { if (a.id == "org.synod1.manage-nodes") return "yes"; });'
+    path = "/etc/polkit-1/rules.d/50-nodes.rules"
+    nodes.ok("node3", "sh", "-c", f"umask 022; cat >{path}", stdin=rule)
     page.log_in(nodes.lab.state.address("node3"), "alice", PASSWORD, is_administrator=False)
-    page.click("[aria-label='Stop db.service']")
-    page.click("#confirm")
-    page.shows("#jobs", "Stop db.service: failed", "turn on administrative access")
-    assert nodes.active("db.service") == ["node1"]
+    page.shows("#nodes", "Drain")
+    assert set(page.text(".card button").split()) == {"Drain"}
+    page.go("/unit?name=db.service")
+    page.shows("#journal", "Turn on administrative access")
+    nodes.ok("node3", "rm", path)

@@ -84,6 +84,8 @@ def _show_cluster(session: Session, *, is_brief: bool = False) -> Reply[Status]:
 
 
 def _show_unit(session: Session, unit: str) -> ExitStatus:
+    from synod.cli.common.unit_log import print_causes  # the status of the cluster starts faster without it
+
     def print_local(output: Output, rows: list[UnitInfo]) -> None:
         _print_local(output, [row for row in rows if row["unit"] == unit])
 
@@ -91,13 +93,11 @@ def _show_unit(session: Session, unit: str) -> ExitStatus:
         data = session.query(methods.SHOW, UnitParams(unit=unit))
     states = {one["node"]: one["state"] for one in data["instances"]}
     if session.output.is_json:
-        session.output.data(data)
+        lines: list[str] = []
+        print_causes(unit, lines.append, data)
+        session.output.data({**data, "cause": list(filter(None, lines))} if lines else data)
     else:
         _print_unit(session.output, data, states)
-        from synod.cli.common.unit_log import (
-            print_causes,  # the status of the cluster starts faster without it
-        )
-
         print_causes(unit, session.output.line, data)
     if data["health"] == UNKNOWN:
         return ExitStatus.NOT_QUORATE
