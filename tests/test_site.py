@@ -16,6 +16,18 @@ def test_the_runbook_has_an_entry_for_each_alert() -> None:
     assert sorted(entries) == sorted(re.findall(r"- alert: (\w+)", rules))
 
 
+def test_the_readme_quotes_the_tutorial_and_the_measurements() -> None:
+    """A test on nodes compares the tutorial with the real output."""
+    readme = (ROOT / "README.md").read_text()
+    example = readme.partition("## An example")[2].partition("\n## ")[0]
+    for page, lines in (
+        ("tutorial.rst", re.findall(r"^    .*", example, re.MULTILINE)),
+        ("measurements.md", re.findall(r"^\|.*", readme, re.MULTILINE)),
+    ):
+        assert lines
+        assert set(lines) <= set((ROOT / "docs" / page).read_text().splitlines())
+
+
 @pytest.mark.sweep(keep=0)
 def test_it_builds_with_links_and_a_search_index(tmp_path: Path) -> None:
     subprocess.run(("make", "-s", "docs", f"BUILD={tmp_path}"), cwd=ROOT, check=True, timeout=600)
