@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from synod.base.errors import SynodError, TimedOutError
-from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC
 
 ENTRIES_MAX: Final = 20_000
@@ -26,8 +25,6 @@ SERVICES: Final = (
 )
 _QUOTES_A_FILE: Final = b'"CONFIG_FILE"'
 """PID 1's complaints about a line of a unit file have this field, and may repeat the line."""
-_PLACEMENT: Final = f'"MESSAGE_ID":"{MessageId.UNIT_PLACEMENT}"'.encode()
-"""Every node that does not run a unit has such a line for each start. Merged journals need none."""
 _UNIT_LOG_FIELDS: Final = (
     "MESSAGE",
     "MESSAGE_ID",
@@ -63,9 +60,10 @@ def read_unit_log(unit: str, since: int, until: int, lines: int, cursor: str) ->
     """
     argv = ["journalctl", "--quiet", "--output=json", f"--output-fields={','.join(_UNIT_LOG_FIELDS)}"]
     argv += [f"--unit={unit}", f"--lines={lines}"]
-    argv += [f"--cursor={cursor}"] if cursor else ["--reverse", *_period(since, until)]
-    found = run_at_low_priority(argv, READ_SEC).splitlines(keepends=True)
-    return b"".join(line for line in (found if cursor else reversed(found)) if _PLACEMENT not in line)
+    if cursor:
+        return run_at_low_priority([*argv, f"--cursor={cursor}"], READ_SEC)
+    found = run_at_low_priority([*argv, "--reverse", *_period(since, until)], READ_SEC)
+    return b"".join(reversed(found.splitlines(keepends=True)))
 
 
 def _period(since: int, until: int) -> list[str]:

@@ -218,7 +218,7 @@ def test_the_events_of_a_unit_warn_of_a_time_without_a_quorum(page: Browser, nod
 
 def test_a_failure_with_its_cause_and_a_badge(page: Browser, nodes: Cluster) -> None:
     def has_badge() -> bool:
-        return bool(page.script("return top.document.querySelector('#cluster-error, #cluster-warning')"))
+        return page.script("return !!top.document.querySelector('#cluster-error, #cluster-warning')")
 
     unit = "a-service-with-a-long-name.service"
     check = "ExecStartPre=/bin/ls /run/licence-key\n"

@@ -197,7 +197,7 @@ def test_the_module_acts_on_a_unit_of_another_node_once(control: Control) -> Non
     for state, count in ("stopped", 0), ("started", 1):
         assert (is_changed(state), is_changed(state)) == (True, False)
         assert len(cluster.active("hello.service")) == count
-    assert "synod_unit" in control.run("ansible-doc", "synod_unit")
+    assert "whichever" in control.run("ansible-doc", "synod_unit")
 
 
 def test_each_node_reboots_once_and_alone(control: Control) -> None:

@@ -197,7 +197,7 @@ no_pager_option = click.option(
     is_flag=True,
     expose_value=False,
     callback=_stores(_forbid_pager),
-    help="Do not show long output in a pager.",
+    help="Never use a pager.",
 )
 utc_option = click.option(
     "--utc",

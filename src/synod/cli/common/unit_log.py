@@ -16,6 +16,7 @@ from synod.api.dates import local_time
 from synod.api.parameters import NoParams, UnitLogParams, UnitParams
 from synod.api.replies import UnitDetails
 from synod.base.errors import NotPermittedError, SynodError
+from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.cli.common.client import query
 from synod.cli.common.journals import read_entries
@@ -54,6 +55,7 @@ class Entry:
     """Set if PID 1 reports the end of a process: its exit status or signal, as a number."""
     result: str
     """Set if PID 1 reports the failure of the unit, as in ``exit-code``."""
+    message_id: str = ""
 
     @classmethod
     def from_data(cls, node: str, data: Mapping[str, Any]) -> Self:
@@ -74,6 +76,7 @@ class Entry:
                 invocation=fields.get("INVOCATION_ID") or fields.get("_SYSTEMD_INVOCATION_ID", ""),
                 exit_status=fields.get("EXIT_STATUS", "") if is_managers else "",
                 result=fields.get("UNIT_RESULT", "") if is_managers else "",
+                message_id=fields.get("MESSAGE_ID", ""),
             )
         except (KeyError, ValueError, TypeError):
             raise BadReplyError(BAD_REPLY) from None
@@ -105,6 +108,11 @@ def read_unit_log(session: Session, params: UnitLogParams) -> list[Entry]:
     """Return the entries of a unit on a node, the oldest first. Raises SynodError. Threads may call it."""
     journal = read_entries(session, methods.UNIT_LOG, params)
     return [Entry.from_data(params["node"], one) for one in journal.entries]
+
+
+def without_placements(entries: Sequence[Entry]) -> list[Entry]:
+    """Omit the lines by which each other node says where a unit runs. Merged journals show that anyway."""
+    return [one for one in entries if one.message_id != MessageId.UNIT_PLACEMENT]
 
 
 def last_failure(entries: Sequence[Entry]) -> list[Entry]:
@@ -139,7 +147,8 @@ def print_causes(unit: str, write: Callable[[str], None], details: UnitDetails |
         for failed, node in failures[:CAUSES_MAX]:
             params = UnitLogParams(node=node, unit=failed, lines=SEARCHED_LINES)
             try:
-                entries = last_failure(read_unit_log(Session(timeout_usec=CAUSE_USEC), params))
+                entries = read_unit_log(Session(timeout_usec=CAUSE_USEC), params)
+                entries = last_failure(without_placements(entries))
                 lines = [f"Last failure of {failed} on {node}:", *(one.line for one in entries)]
             except NotPermittedError:
                 write(f"To see the journal of the failure, run: sudo synodctl status {unit}")

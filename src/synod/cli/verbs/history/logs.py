@@ -15,7 +15,7 @@ from synod.base.errors import NoAgentError, NotPermittedError, SynodError, Timed
 from synod.base.exits import ExitStatus
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.times import parse_period, period_options
-from synod.cli.common.unit_log import ABSENT, Entry, read_unit_log
+from synod.cli.common.unit_log import ABSENT, Entry, read_unit_log, without_placements
 from synod.cli.verbs.unit import unit_argument
 
 LINES: Final = 1000
@@ -66,7 +66,7 @@ class _Reader:
             else:
                 self.missing.pop(node, None)
                 self._cursors[node] = new[-1].cursor if new else last
-                entries += new
+                entries += without_placements(new)
         return sorted(entries, key=lambda one: one.usec)
 
     def _miss(self, node: str, reason: str) -> None:
