@@ -24,7 +24,7 @@ function events(history) {
         position,
         `${event.is_time_exact ? "" : "before "}${formatTime(event.time)}`,
         [icon(TONES[event.kind] ?? "info"), event.text],
-        event.cause,
+        event.lost_since ? `${event.cause}; lost since ${formatTime(event.lost_since)}` : event.cause,
         event.requester,
     ]);
     return table(["Time", "Event", "Cause", "Requested by"], rows.reverse(), "No events.");

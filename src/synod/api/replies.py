@@ -684,6 +684,8 @@ class HistoryEvent(_Occurrence):
     requester: str
     is_time_exact: bool
     """If it is false, the time is only an upper bound."""
+    lost_since: NotRequired[int]
+    """For a unit that has ended with its node: when the node was lost, in microseconds since 1970."""
 
 
 class HistoryExcerpt(TypedDict):

@@ -141,3 +141,23 @@ def test_a_damaged_file_is_kept_and_its_events_are_copied_again(tmp_path: Path) 
         times(store)
     copy(peer, store)
     assert (times(store), (tmp_path / "b.damaged").exists()) == ([1, 2], True)
+
+
+@pytest.mark.parametrize(
+    ("earlier", "expected"),
+    [
+        ("node-joined:a node-lost:a node-lost:b", [2]),
+        ("node-lost:a node-joined:a node-lost:a", [3]),
+        ("node-lost:a node-joined:a node-leaving:a", []),
+        ("node-lost:b", []),
+    ],
+)
+def test_an_outage_begins_with_the_loss_of_the_node(
+    tmp_path: Path, earlier: str, expected: list[int]
+) -> None:
+    store = Store(tmp_path / "a")
+    for entry, word in enumerate(earlier.split(), 1):
+        kind, node = word.split(":")
+        store.add([replace(record(entry, node=node), kind=kind)], [], 0)
+    store.add([replace(record(9, node="a", unit="db", reason="fenced"), kind="unit-stopped")], [], 0)
+    assert list(store.find(Query(name="db", since=9)).losses.values()) == expected

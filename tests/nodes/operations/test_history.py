@@ -39,10 +39,11 @@ def events(cluster: Cluster, node: str, kind: str = "") -> list[dict]:
 
 def test_every_user_sees_the_takeover_and_its_cause(trio: Cluster) -> None:
     text = trio.ok("node3", "runuser", "-u", "nobody", "--", "synodctl", "history", "db", "--since=-1h")
+    (lost,) = [line for line in trio.ok("node3", "synodctl", "history").splitlines() if "node-lost" in line]
     assert [line.split(maxsplit=2)[2] for line in text.splitlines()] == [
         "start db.service (cause: job of systemd; by node3)",
         "db.service has started on node1 (cause: request to start db.service; by node3)",
-        "db.service has ended with node1 (cause: loss of node1)",
+        f"db.service has ended with node1 (cause: loss of node1; lost since {lost.split()[0]})",
         "db.service moves from node1 to node2 (cause: loss of node1)",
         "db.service has started on node2 (cause: loss of node1)",
     ]

@@ -114,7 +114,7 @@ class HistoryService:
         first = found.records[0] if len(found.records) == query.lines else None
         before = [first.time, first.entry, first.place] if first else None
         return {
-            "events": list(map(_event, found.records)),
+            "events": [_event(one, found.losses.get(one)) for one in found.records],
             "kept_since": found.kept_since,
             "warnings": warnings,
             "is_current": self._is_following() and not self._trouble,
@@ -212,8 +212,8 @@ def _as_query(params: HistoryParams) -> Query:
     )
 
 
-def _event(record: Record) -> HistoryEvent:
-    return {
+def _event(record: Record, lost_since: int | None) -> HistoryEvent:
+    event: HistoryEvent = {
         "time": record.time,
         "clock": record.clock,
         "kind": record.kind,
@@ -228,6 +228,9 @@ def _event(record: Record) -> HistoryEvent:
         "index": record.entry,
         "is_time_exact": record.precision != Precision.REPLAY,
     }
+    if lost_since is not None:
+        event["lost_since"] = lost_since
+    return event
 
 
 def _gap_text(begin: int, end: int) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
+from functools import cache
 from itertools import pairwise
 from operator import attrgetter
 from pathlib import Path
@@ -118,6 +119,8 @@ class Found:
     is_name_known: bool
     outages: list[tuple[int, int]]
     """The periods in which no node had a quorum, and soon after which a matching stop is recorded."""
+    losses: dict[Record, int]
+    """For each record of a unit that has ended with its node, the earlier time when that node was lost."""
 
 
 _NAMES: Final = tuple(field.name for field in fields(Record))
@@ -221,6 +224,7 @@ class Store:
                 records=records,
                 is_name_known=is_known,
                 outages=_outages(database, query),
+                losses=_losses(database, records),
                 kept_since=kept_since,
                 gaps=[gap for gap in gaps if gap[0] or not kept_since],
             )
@@ -324,6 +328,22 @@ def _outages(database: sqlite3.Connection, query: Query) -> list[tuple[int, int]
         return bool(database.execute(stops, (query.name, EventKind.UNIT_STOPPED.value, *period)).fetchone())
 
     return sorted((begin, end) for end, begin in begins.items() if has_stop(begin, end))
+
+
+def _losses(database: sqlite3.Connection, records: Iterable[Record]) -> dict[Record, int]:
+    """Return ``Found.losses``. A loss from which the node has returned belongs to an earlier outage."""
+
+    @cache
+    def loss_of(node: str, entry: int) -> int:
+        last = database.execute(
+            "SELECT kind, time FROM records WHERE entry < ? AND node = ? AND kind IN (?, ?) "
+            "ORDER BY entry DESC, place DESC LIMIT 1",
+            (entry, node, EventKind.NODE_LOST.value, EventKind.NODE_JOINED.value),
+        ).fetchone()
+        return int(last[1]) if last is not None and last[0] == EventKind.NODE_LOST else TIME_MAX
+
+    ended = (one for one in records if one.kind == EventKind.UNIT_STOPPED and one.reason == "fenced")
+    return {one: time for one in ended if (time := loss_of(one.node, one.entry)) < one.time}
 
 
 def _period(database: sqlite3.Connection, last: int, after: int) -> tuple[int, int]:

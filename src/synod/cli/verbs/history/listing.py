@@ -84,6 +84,7 @@ def format_event(event: HistoryEvent) -> str:
     notes = [
         label + text for label, text in (("cause: ", event["cause"]), ("by ", event["requester"])) if text
     ]
+    notes += [f"lost since {format_time(event['lost_since'])}"] if "lost_since" in event else []
     notes += [] if event["is_time_exact"] else ["at or before this time"]
     line = f"{format_time(event['time'])} {event['kind']:<{KIND_WIDTH}} {event['text']}"
     return f"{line} ({'; '.join(notes)})" if notes else line
