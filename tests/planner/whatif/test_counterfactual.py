@@ -94,7 +94,7 @@ def test_a_unit_that_runs_may_be_moved() -> None:
         (
             ("start db.service", "up db.service b", "failed db.service b"),
             "FailureLimit=1",
-            "db.service were started",
+            "db.service were repaired and started",
         ),
         (("start db.service",), "Ticket=north", "the ticket 'north' were granted"),
         (

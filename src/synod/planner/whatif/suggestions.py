@@ -25,6 +25,7 @@ from synod.model.commands import (
     SetNode,
     SetTicket,
     SpecReport,
+    StopReason,
     TicketVerb,
 )
 from synod.model.rows import NodeRow, Row
@@ -68,9 +69,11 @@ def ask_for(row: Row) -> Suggestion:
     """Suggest starting a unit, which also resets its fail counts."""
     unit, where = row.unit, ", ".join(sorted(row.fail_counts))
     is_tired = row.is_wanted and not row.stopped_with and bool(where)
+    # The dry run lets every start succeed, which a start alone does not give a unit that has failed.
+    has_failed = bool(where) or (row.failure is not None and row.failure.ending is StopReason.FAILED)
     return Suggestion(
         text=f"{unit} failed too often on {where}" if is_tired else f"{unit} is down until it is started",
-        otherwise=f"the fail counts of {unit} were reset" if is_tired else f"{unit} were started",
+        otherwise=f"{unit} were repaired and started" if has_failed else f"{unit} were started",
         effort=Effort.WORD,
         verb=f"synodctl start {unit}",
         commands=lambda state: [
