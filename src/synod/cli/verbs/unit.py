@@ -86,7 +86,10 @@ def show(session: Session, unit: str) -> None:
     if session.output.is_json:
         session.output.data(data)
     else:
-        session.output.properties(data)
+        from synod.config.assignments import assignments  # the other verbs start faster without it
+
+        session.output.properties({key: value for key, value in data.items() if key != "spec"})
+        session.output.properties(assignments(data["spec"] or {}))
 
 
 @click.command("is-active")
