@@ -46,6 +46,7 @@ from synod.agent.member.membership import Membership, MembershipFiles
 from synod.agent.member.runtime import GUARD_SEC, RunningMember, as_error
 from synod.agent.recovery.generation import complete_generation
 from synod.agent.recovery.verbs import Recovery
+from synod.api.reasons import first_names
 from synod.api.replies import Founded, Joined
 from synod.base.errors import (
     ConfigError,
@@ -486,7 +487,23 @@ class Daemon:
             has_log = await self.require_member().catch_up(CATCH_UP_SEC)
             note = note_of_join(membership) if has_log else UNHEARD_NOTE
             row = await self._row_of_pair() if has_log else []
-            return {"cluster": membership.cluster, "already": False, "note": note, "row": row}
+            joined: Joined = {"cluster": membership.cluster, "already": False, "note": note, "row": row}
+            with contextlib.suppress(SynodError):  # the node has joined in any case
+                joined["warnings"] = await self._extra_instances()
+            return joined
+
+    async def _extra_instances(self) -> list[str]:
+        """Give advice on the exclusive units that this node has brought along, as Debian starts services."""
+        view = self.require_member().node.view
+        full = {}
+        for unit, row in view.state.rows.items():
+            limit, others = row.spec and row.spec.instances, sorted(set(row.running_on) - {view.me})
+            if limit and len(others) >= limit and row.grant_on(view.me) is None:
+                full[unit] = f"on {first_names(others, ', ')}, which is a conflict with Instances={limit}"
+        return [
+            f"{unit} runs here and {full[unit]}. To end the copy on this node, run: systemctl stop {unit}"
+            for unit in await self._unit_monitor.running(full)
+        ]
 
     async def _row_of_pair(self) -> list[str]:
         """Describe the row of synod-quorum(7) that applies. Installed devices get time for their checks."""

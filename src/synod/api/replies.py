@@ -510,6 +510,8 @@ class Joined(TypedDict):
     """Absent if the node was a member already."""
     row: NotRequired[list[str]]
     """The lines that describe the cluster's row in synod-quorum(7); empty if the table has none for it."""
+    warnings: NotRequired[list[str]]
+    """What to do about each unit that runs here although the cluster has all of its instances."""
 
 
 class TokenInfo(TypedDict):

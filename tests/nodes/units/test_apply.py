@@ -25,9 +25,9 @@ def trio(module_lab: Cluster) -> Cluster:
     return cluster
 
 
-def join(cluster: Cluster, node: str, role: str) -> None:
+def join(cluster: Cluster, node: str, role: str) -> str:
     token = cluster.request("node1", "token", role=role)["token"]
-    cluster.ok(node, "synodctl", "join", "node1", "--token", token)
+    return cluster.ok(node, "sh", "-c", f"synodctl join node1 --token {token} 2>&1")
 
 
 def apply(cluster: Cluster, files: dict[str, str], *options: str, status: int = 0) -> dict[str, str]:
@@ -163,9 +163,16 @@ def test_absent_refusing_and_new_nodes(trio: Cluster) -> None:
     assert not has(trio, "node2", "late.service")
     trio.ok("node1", "synodctl", "start", "late")
     trio.ok("node2", "sh", "-c", f"rm {setting} && systemctl restart synod.service")
-    join(trio, "node4", "satellite")
+    trio.write_units({"brought.service": SLEEP}, ["node1", "node4"])
+    trio.ok("node4", "systemctl", "start", "brought")
+    trio.ok("node1", "synodctl", "edit", "--stdin", "brought", stdin="[X-Synod]\n")
+    trio.ok("node1", "synodctl", "start", "--wait", "brought")
+    advice = join(trio, "node4", "satellite").splitlines()[-1]
+    assert advice.startswith("brought.service runs here and on node1")
+    trio.ok("node4", *advice.rpartition(": ")[2].split())
     for node in "node2", "node4":
         trio.wait(lambda node=node: trio.systemctl(node, "is-active", "late") == 0, f"late runs on {node}")
+    assert trio.active("brought") == ["node1"]
 
 
 def test_a_node_that_loses_power_during_the_command_starts_with_the_new_files(trio: Cluster) -> None:

@@ -191,6 +191,8 @@ def join(
         session.output.note(data["note"])
     for line in data.get("row", ()):
         session.output.note(line)
+    for line in data.get("warnings", ()):
+        session.output.warning(line)
 
 
 @click.command()
