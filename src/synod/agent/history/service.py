@@ -212,7 +212,7 @@ def _as_query(params: HistoryParams) -> Query:
     )
 
 
-def _event(record: Record, lost_since: int | None) -> HistoryEvent:
+def _event(record: Record, lost_since: int | None = None) -> HistoryEvent:
     event: HistoryEvent = {
         "time": record.time,
         "clock": record.clock,
