@@ -102,7 +102,7 @@ def is_active(session: Session, units: tuple[str, ...]) -> int:
     states = [active_state(row) if row is not None else "inactive" for row in rows]
     for state in () if session.output.is_quiet else states:
         session.output.line(state, like=state)
-    if "active" in states or "reloading" in states:
+    if any(state in ("active", "reloading") for state in states):
         return ExitStatus.SUCCESS
     return STATUS_UNKNOWN if UNKNOWN in states or not any(rows) else ExitStatus.NOT_ACTIVE
 
