@@ -30,6 +30,8 @@ OCCASIONAL: Final = re.compile(r"^(Waiting for|Still waiting|The cluster had no 
 QUERIES: Final = ("synodctl status", "synodctl list-", "synodctl history")
 """A reader is slower than the test, and sees the state after the cluster has settled."""
 SETTLE_SEC: Final = 20
+WALK_SEC: Final = 2
+"""A reader needs time to reach the plug. Without it, the history may lack the last start on that node."""
 MISTAKE: Final = "synodctl restart"
 """The only command that is meant to fail."""
 
@@ -58,6 +60,7 @@ class Reader:
 
     def _do_what_the_prose_says(self, prose: str) -> None:
         if "Cut the power of node1" in prose:
+            time.sleep(WALK_SEC)
             self._cluster.cut_power("node1")
         if re.search(r"Switch .* on again", prose):
             self._cluster.power_on(["node1"])

@@ -5,6 +5,7 @@ The entries are fetched when somebody asks, and never enter the replicated log.
 Source: systemd.journal-fields(7), and the catalog entries of PID 1 for an ended process and a failed unit.
 """
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -32,6 +33,8 @@ CAUSES_MAX: Final = 3
 """The most failures that are shown. Those on further nodes are usually alike."""
 CAUSE_USEC: Final = Usec(3 * USEC_PER_SEC)
 """How long a status waits for the journal of a node."""
+RETRY_PAUSES_SEC: Final = (0, 0.1, 0.2, 0.4)
+"""Before each search for the cause of a failed job. Some jobs fail without a failure of a unit."""
 _REQUIREMENTS: Final = ("Requires", "RequiresAny", "BindsTo", "Requisite")
 _WARNING: Final = 4
 """The priority in syslog(3)."""
@@ -157,6 +160,18 @@ def print_causes(unit: str, write: Callable[[str], None], details: UnitDetails |
                 lines = [f"Cannot read the journal of {failed} on {node}: {error}."]
             for line in ("", *lines):
                 write(line)
+
+
+def print_new_causes(unit: str, write: Callable[[str], None]) -> None:
+    """Like print_causes(), for a failed job, whose result can arrive before the log has the failure."""
+    lines: list[str] = []
+    for pause_sec in RETRY_PAUSES_SEC:
+        time.sleep(pause_sec)
+        print_causes(unit, lines.append)
+        if lines:
+            break
+    for line in lines:
+        write(line)
 
 
 def _failures(details: UnitDetails) -> list[tuple[str, str]]:

@@ -194,9 +194,9 @@ def _change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT
             status = status or status_of(error)
             failed += [unit] if waits and status_of(error) in _MAY_HAVE_A_CAUSE else []
     if failed:
-        from synod.cli.common.unit_log import print_causes  # a success is faster without it
+        from synod.cli.common.unit_log import print_new_causes  # a success is faster without it
 
-        print_causes(failed[0], session.output.warning)
+        print_new_causes(failed[0], session.output.warning)
     return status
 
 
