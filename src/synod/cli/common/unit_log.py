@@ -33,8 +33,9 @@ CAUSES_MAX: Final = 3
 """The most failures that are shown. Those on further nodes are usually alike."""
 CAUSE_USEC: Final = Usec(3 * USEC_PER_SEC)
 """How long a status waits for the journal of a node."""
-RETRY_PAUSES_SEC: Final = (0, 0.1, 0.2, 0.4)
-"""Before each search for the cause of a failed job. Some jobs fail without a failure of a unit."""
+FAILURE_WAIT_SEC: Final = 0.7
+"""How long to wait for a unit's failure to be recorded. Not every failed job has a failed unit."""
+POLL_SEC: Final = 0.1
 _REQUIREMENTS: Final = ("Requires", "RequiresAny", "BindsTo", "Requisite")
 _WARNING: Final = 4
 """The priority in syslog(3)."""
@@ -163,13 +164,13 @@ def print_causes(unit: str, write: Callable[[str], None], details: UnitDetails |
 
 
 def print_new_causes(unit: str, write: Callable[[str], None]) -> None:
-    """Like print_causes(), for a failed job, whose result can arrive before the log has the failure."""
+    """Write why a job has just failed. Its result can arrive before the unit's failure is recorded."""
     lines: list[str] = []
-    for pause_sec in RETRY_PAUSES_SEC:
-        time.sleep(pause_sec)
+    deadline = time.monotonic() + FAILURE_WAIT_SEC
+    print_causes(unit, lines.append)
+    while not lines and time.monotonic() < deadline:
+        time.sleep(POLL_SEC)
         print_causes(unit, lines.append)
-        if lines:
-            break
     for line in lines:
         write(line)
 
