@@ -493,7 +493,7 @@ class Daemon:
             return joined
 
     async def _extra_instances(self) -> list[str]:
-        """Give advice on the exclusive units that this node has brought along, as Debian starts services."""
+        """Return a warning for each unit that runs here and thereby exceeds its Instances=."""
         view = self.require_member().node.view
         full = {}
         for unit, row in view.state.rows.items():

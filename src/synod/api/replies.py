@@ -511,7 +511,7 @@ class Joined(TypedDict):
     row: NotRequired[list[str]]
     """The lines that describe the cluster's row in synod-quorum(7); empty if the table has none for it."""
     warnings: NotRequired[list[str]]
-    """What to do about each unit that runs here although the cluster has all of its instances."""
+    """What to do about each unit that runs here and thereby exceeds its Instances=."""
 
 
 class TokenInfo(TypedDict):

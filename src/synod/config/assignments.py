@@ -21,7 +21,7 @@ _WORDS: Final = {
 
 
 def assignments(spec: Mapping[str, Any]) -> dict[str, str]:
-    """Return the value of each key, also a default, as it could be written in a unit file.
+    """Return the value of each key as it would be written in a unit file. Defaults are included.
 
     ``spec`` has the fields of UnitSpec, with the items of lists as text. An empty value is omitted, and
     so is a key whose field an agent of another version lacks.

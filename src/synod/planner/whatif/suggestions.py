@@ -69,7 +69,7 @@ def ask_for(row: Row) -> Suggestion:
     """Suggest starting a unit, which also resets its fail counts."""
     unit, where = row.unit, ", ".join(sorted(row.fail_counts))
     is_tired = row.is_wanted and not row.stopped_with and bool(where)
-    # The dry run lets every start succeed, which a start alone does not give a unit that has failed.
+    # The dry run assumes that every start succeeds, but a failed unit would probably fail again.
     has_failed = bool(where) or (row.failure is not None and row.failure.ending is StopReason.FAILED)
     return Suggestion(
         text=f"{unit} failed too often on {where}" if is_tired else f"{unit} is down until it is started",
