@@ -121,6 +121,21 @@ def test_many_addresses_end_at_the_stop_age_and_come_back(outage_msec: int) -> N
     assert all(where(world, one) == "b" and not row(world, one).fail_counts for one in addresses)
 
 
+@pytest.mark.parametrize(("stop_msec", "is_db_first"), [(300, True), (1800, False)])
+def test_many_addresses_give_other_units_a_bounded_head_start(stop_msec: int, is_db_first: bool) -> None:
+    addresses = [f"synod-address@vip{number}" for number in range(ORDERLY_ADDRESSES_MAX + 1)]
+    world = running(DB, *(on(address, "b") for address in addresses))
+    behave(world, "db", "b", has_stop_command=True, stop_usec=stop_msec * MSEC)
+    for address in addresses:
+        behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
+    is_held = world["b"].services.resources.is_held
+    cut_off(world)
+    world.run_until(lambda: not all(is_held(u(one)) for one in addresses), "an address is gone", 30 * SEC)
+    assert world["b"].services.is_populated(u("db")) is not is_db_first
+    world.run(10 * SEC)
+    assert (world["b"].boots, world["b"].is_on, where(world, "db")) == (1, True, "c")
+
+
 def test_a_stop_command_may_use_the_time_after_the_kill_age() -> None:
     world = running(DB)
     behave(world, "db", "b", has_stop_command=True, stop_usec=2400 * MSEC)

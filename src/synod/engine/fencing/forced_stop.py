@@ -5,7 +5,8 @@ The controllers stop exclusive units in order from the stop age on. A unit that 
 age* is *overdue*: its barrier no longer waits for other nodes, and the host kills its processes unless that
 would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7).
 
-Many addresses are overdue at once: their stop jobs would keep PID 1 from all other units for too long.
+Many addresses are overdue at once: their stop jobs would keep PID 1 from all other units for too long. Their
+exits alone occupy it for seconds, and only the other units need it. So those units get a head start.
 
 Invariants:
 
@@ -52,6 +53,8 @@ class ForcedStops:
         view.share_overdue(self._overdue)
         self._repeat_at = Usec(0)
         self._awaited_address_reads = False
+        self._end_addresses_by: Usec | None = None
+        """Set while many addresses wait for the stop jobs of other units."""
 
     @property
     def is_reset_needed(self) -> bool:
@@ -63,7 +66,7 @@ class ForcedStops:
         """When the units that are left are killed next."""
         if not self._stopping or not self._left() or (kill_at := self.kill_at) is None:
             return None
-        return max(kill_at, self._repeat_at)
+        return self._end_addresses_by or max(kill_at, self._repeat_at)
 
     @property
     def kill_at(self) -> Usec | None:
@@ -78,6 +81,9 @@ class ForcedStops:
     def tick(self) -> None:
         """Kill the units that are left."""
         view = self._view
+        if self._end_addresses_by is not None:
+            self._end_addresses()
+            return
         self._repeat_at = Usec(view.now + REPEAT_USEC)
         for unit in self._left():
             self.kill(unit)
@@ -101,7 +107,9 @@ class ForcedStops:
             del self._overdue[unit]
             view.outbox.enqueue([unit])
         awaited, self._awaited_address_reads = self._awaited_address_reads, view.awaits_address_reads
-        if awaited and not self._awaited_address_reads:
+        if awaited and not self._awaited_address_reads and self._end_addresses_by is None:
+            self._end_addresses_by = Usec((view.now + (self.kill_at or view.now)) // 2)
+        if self._end_addresses_by is not None and not self._is_other_unit_stopping():
             self._end_addresses()
         if not view.must_stop_exclusive:
             self._stopping.clear()
@@ -124,9 +132,16 @@ class ForcedStops:
                 )
                 view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_ERROR, text, unit)
 
+    def _is_other_unit_stopping(self) -> bool:
+        """Whether a unit other than an address has a stop job for the lease."""
+        view = self._view
+        others = (unit for unit in self._stopping if not is_address(unit))
+        return view.must_stop_exclusive and any(map(view.jobs.is_being_stopped, others))
+
     def _end_addresses(self) -> None:
         """Kill the addresses that get no stop job, and let the controller stop the others."""
         view = self._view
+        self._end_addresses_by = None
         addresses = [unit for unit in self._stopping if is_address(unit)]
         killed = [unit for unit in addresses if view.skips_stop_job(unit) and unit not in self._overdue]
         for unit in killed:
