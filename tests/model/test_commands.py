@@ -63,6 +63,7 @@ from synod.model.commands import (
     SetAddress,
     SetAttribute,
     SetDesired,
+    SetMask,
     SetMesh,
     SetNode,
     SetProperty,
@@ -147,6 +148,7 @@ GOLDEN: list[tuple[Command, str]] = [
         "9c09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007a0"
         "91a9782e73657276696365",
     ),
+    (SetMask(unit=DB, is_masked=True, may_stop=True), "94ccc2aa64622e73657276696365c3c3"),
     (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (
         Plan(revision=7, grants=(NewGrant(unit=DB, instance=0, node=A, in_place=True),),
@@ -376,7 +378,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 77
+TAGS_ASSIGNED = 78
 """The number of tags that were ever assigned. It never decreases."""
 
 

@@ -201,6 +201,7 @@ anything = st.one_of(
     builds(
         commands.ReportUnnamed, node=nodes, unnamed=st.tuples(units), named=st.just(()) | st.tuples(units)
     ),
+    builds(commands.SetMask, unit=units, is_masked=st.booleans(), may_stop=st.booleans()),
     builds(commands.StartProviders, unit=units, node=nodes, revision=st.just(0)),
     builds(
         ReportTimer,

@@ -105,6 +105,8 @@ RELOAD: Final = Method(
     "reload", parameters.UnitParams, None, Access.POLKIT, manage_units, record="reload {unit}"
 )
 """It always waits."""
+MASK: Final = Method("mask", parameters.MaskParams, None, record="mask {unit}")
+UNMASK: Final = Method("unmask", parameters.UnitParams, None, record="unmask {unit}")
 MOVE: Final = Method(
     "move", parameters.MoveParams, None, Access.POLKIT, manage_units, record="move {unit} {node}"
 )

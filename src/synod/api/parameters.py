@@ -98,6 +98,12 @@ class RestartParams(JobParams):
     rolling: NotRequired[Flag]
 
 
+class MaskParams(UnitParams):
+    """With ``now``, the mask may stop the unit and the units that need it."""
+
+    now: NotRequired[Flag]
+
+
 class MoveParams(JobParams):
     """Without ``node``, the planner chooses the target."""
 

@@ -160,6 +160,7 @@ class UnitDetails(UnitInfo):
 
     spec: dict[str, object] | None
     """The annotation in effect, by the field names of UnitSpec. It is for display only."""
+    masked: NotRequired[bool]
     revision: int
     grants: list[GrantInfo]
     reports: dict[str, str]

@@ -89,6 +89,10 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "Edit a drop-in or a unit file, and install it on all nodes.",
     ),
     "revert": ("synod.cli.verbs.files.edit:revert", "Revert units to their vendor versions on all nodes."),
+    "enable": ("synod.cli.verbs.files.enablement:enable", "Enable units on all nodes."),
+    "disable": ("synod.cli.verbs.files.enablement:disable", "Disable units on all nodes."),
+    "mask": ("synod.cli.verbs.files.enablement:mask", "Make it impossible to start units on any node."),
+    "unmask": ("synod.cli.verbs.files.enablement:unmask", "Allow masked units to be started again."),
     "ticket": (
         "synod.cli.verbs.sites.ticket:ticket",
         "Grant, revoke or move a ticket, which units with Ticket= need in order to run.",
@@ -193,7 +197,7 @@ GROUPS: Final = (
         ("logs", "monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed"),
     ),
     ("Analysis", ("list-dependencies", "dot", "critical-chain", "plot")),
-    ("Units", ("start", "stop", "restart", "reload", "move", "rebalance", "adopt")),
+    ("Units", ("start", "stop", "restart", "reload", "enable", "disable", "mask", "unmask", "move", "rebalance", "adopt")),
     (
         "Nodes",
         (

@@ -72,7 +72,7 @@ class Addresses:
         """Record a new owner as soon as either unit is meant to run."""
         runs = owner.desired is not Desired.STOPPED and bool(owner.grants or owner.is_seen_alive)
         if row.desired is not Desired.STARTED:
-            if row.is_left_alone or not runs:
+            if row.is_left_alone or row.is_masked or not runs:
                 return False
             self.transaction.set_started([row.unit])
         elif row.owner is not None:

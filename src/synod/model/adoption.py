@@ -273,6 +273,8 @@ def _obstacle(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> str:
         return f"a witness runs no units; stop it there with: systemctl stop {row.unit}"
     if nodes[node].state is not NodeState.ONLINE:
         return f"the node is {nodes[node].state}"
+    if row.is_masked:
+        return f"it is masked in the cluster; stop it with: synodctl stop {row.unit}"
     if node not in row.reports:
         return f"it is not annotated there; stop it with: systemctl stop {row.unit}"
     if row.spec is None or not specs.is_same(row.reports.get(node, ""), row.spec):

@@ -381,6 +381,19 @@ class SetDesired:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetMask:
+    """Masks or unmasks a unit. A mask also sets the desired state to stopped (docs/safety.md, 6.7)."""
+
+    TAG = 194
+    LEVEL = 2
+
+    unit: UnitName
+    is_masked: bool
+    may_stop: bool = False
+    """Without this, a mask is refused if it would stop a unit."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MoveUnit:
     """Move a unit's only instance to a node, once. A unit that is down has its next start there."""
 
@@ -999,6 +1012,7 @@ Command = (
     | ReportUnnamed
     | AdoptSpec
     | SetDesired
+    | SetMask
     | MoveUnit
     | Plan
     | Release

@@ -20,6 +20,7 @@ from synod.model.commands import (
     RequestedRole,
     RestoreDesired,
     SetAttribute,
+    SetMask,
     SetProperty,
     SetRole,
     SetTicket,
@@ -101,6 +102,11 @@ def restoring(state: ClusterState, backup: ClusterState) -> list[Command]:
             commands.append(DrainNode(node=node, is_drained=old.is_drained))
     commands += _role_changes(state, backup)
     known = [unit for unit, row in state.rows.items() if row.spec is not None and unit in backup.rows]
+    commands += [
+        SetMask(unit=unit, is_masked=backup.rows[unit].is_masked, may_stop=True)
+        for unit in known
+        if backup.rows[unit].is_masked != state.rows[unit].is_masked
+    ]
     lost = forgotten_since(state, backup)
     if lost or any(backup.rows[unit].desired not in (None, state.rows[unit].desired) for unit in known):
         started = (*(unit for unit in known if backup.rows[unit].desired is Desired.STARTED), *lost)
@@ -187,6 +193,8 @@ def differences(state: ClusterState, backup: ClusterState) -> list[str]:
                 lines += [f"install {change.name}" for change in command.changes]
             case DrainNode():
                 lines.append(f"{'drain' if command.is_drained else 'undrain'} {command.node}")
+            case SetMask():
+                lines.append(f"{'mask' if command.is_masked else 'unmask'} {command.unit}")
             case RestoreDesired():
                 lines += [f"start {unit}" for unit in state.lacking(command.started, Desired.STARTED)]
                 lines += [f"start {unit}" for unit in forgotten_since(state, backup)]

@@ -120,7 +120,7 @@ class Providers:
         """Whether a provider has to be requested for ``user``, and the cluster may do that."""
         if provider.desired is Desired.STARTED or provider.found or provider.stopped_on:
             return False
-        if provider.desired is Desired.STOPPED and not provider.may_be_pulled_in:
+        if provider.is_masked or (provider.desired is Desired.STOPPED and not provider.may_be_pulled_in):
             return False
         if provider.is_per_node and provider.desired is None:
             is_ignored = not provider.is_recovered and bool(provider.failed_instances)

@@ -203,6 +203,8 @@ class Row:
     """For a per-node unit that starts after one of its followers: the nodes where it is about to run."""
     owner: UnitName | None = field(default=None, metadata={SINCE: 2})
     """For an address: the unit for which it was last started (addresses.py)."""
+    is_masked: bool = field(default=False, metadata={SINCE: 2})
+    """Whether the desired state must remain stopped (docs/safety.md, 6.7)."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""

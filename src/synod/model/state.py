@@ -69,6 +69,7 @@ from synod.model.commands import (
     SetAddress,
     SetAttribute,
     SetDesired,
+    SetMask,
     SetMesh,
     SetNode,
     SetProperty,
@@ -343,6 +344,8 @@ class ClusterState:
             # Units
             case SetDesired():
                 return self._set_desired(command, index)
+            case SetMask():
+                return self._set_mask(command, index)
             case RestoreDesired():
                 return self._restore_desired(command, index)
             case Plan():
@@ -707,6 +710,18 @@ class ClusterState:
             if unit not in self.rows or self.rows[unit].spec is None:
                 return self.absence(unit)
         return transaction.start_together((command.unit, *command.along))
+
+    def _set_mask(self, command: SetMask, index: int) -> Change:
+        row = self.rows.get(command.unit)
+        if row is None or (row.spec is None and command.is_masked):
+            return Change(refusal=self.absence(command.unit))
+        if not command.is_masked:
+            row.is_masked = False
+            return Change(units=(row.unit,))
+        transaction = self._transaction(index)
+        refusal = transaction.mask(row.unit, may_stop=command.may_stop)
+        transaction.settle()
+        return Change(refusal=refusal, units=tuple(transaction.touched))
 
     def _restore_desired(self, command: RestoreDesired, index: int) -> Change:
         transaction = self._transaction(index)

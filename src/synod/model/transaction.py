@@ -7,6 +7,8 @@ Invariant 2: a unit that stops with another unit remains wanted. If it could run
     outlived it, it is *kept down* (``Row.stopped_with``) until either is started (docs/safety.md, 6.4).
 Invariant 3: the consequences of an exit are finite. A cycle of OnFailure= and OnSuccess= is followed
     CIRCLES_MAX times, and no unit is upheld whose start would stop a wanted unit.
+Invariant 4: a masked unit has the desired state stopped. A start that requires it fails, and a start that
+    only wants it goes on without it.
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
@@ -44,6 +46,11 @@ def _is_still_down(row: Row, revision: int) -> bool:
     has_failed = row.failure is not None and not row.is_done
     stays_down = row.desired is Desired.STOPPED or has_failed or (row.is_per_node and bool(row.lacks))
     return (row.revision == revision or stays_down) and not (row.is_per_node and row.is_seen_up)
+
+
+def masked(unit: UnitName) -> str:
+    """Return the reason why a masked unit does not start."""
+    return f"{unit} is masked in the cluster; to allow its start, run: synodctl unmask {unit}"
 
 
 def may_run(row: Row) -> bool:
@@ -223,7 +230,7 @@ class Transaction:
         return ""
 
     def set_started(self, units: Collection[UnitName]) -> None:
-        """Set the desired state of exactly these units to started."""
+        """Set the desired state of exactly these units to started. None of them may be masked."""
         for name in units:
             row = self._rows[name]
             row.may_be_pulled_in |= self.level >= PROVIDERS_LEVEL and row.desired is not Desired.STOPPED
@@ -300,6 +307,23 @@ class Transaction:
             self.mark_stopped_with(row)
             self._note_stopping(row)
         self._recheck_later(row)
+
+    def mask(self, unit: UnitName, *, may_stop: bool) -> str:
+        """Mask a unit, and stop it. Unless ``may_stop``, only return the reason if that ends anything."""
+        rows, row = self._rows, self._rows[unit]
+        reached = propagate_stop(rows, self._edges, [unit], may_run)
+        running = (one for one in reached if one.found or (may_run(one) and not one.is_done))
+        ended = [one.unit for one in running if not is_reached_by_stop(rows, one.unit)]
+        if ended and not may_stop:
+            return (
+                f"a masked unit cannot fail over, so this would stop {', '.join(ended)}; "
+                f"nothing was changed; to do that, run: synodctl mask --now {unit}"
+            )
+        if ended or row.desired is not Desired.STOPPED:
+            self.request_stop(unit, is_canceled=False)
+        row.is_masked, row.may_be_pulled_in = True, False
+        self.touched[unit] = None
+        return ""
 
     # Reported events
 
@@ -391,11 +415,11 @@ class Transaction:
     # The units that a start reaches
 
     def leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether a start of ``unit`` would skip ``provider`` because of a conflict. Changes nothing."""
+        """Whether a start of ``unit`` would skip ``provider``, for a conflict or a mask. Changes nothing."""
         conflicts, rows = self._edges.conflicts, self._rows
-        if not conflicts or unit not in rows or provider not in rows:
+        if unit not in rows or provider not in rows:
             return False
-        if not any(name in conflicts for name in pulled_in(rows, provider)):
+        if not any(name in conflicts or rows[name].is_masked for name in pulled_in(rows, provider)):
             return False
         # The log may not know yet whether a Requisite= of this unit or of the conflicting unit runs.
         starts = (self._agree(unit, is_patient=is_patient)[0] for is_patient in (True, False))
@@ -442,6 +466,8 @@ class Transaction:
         earlier: dict[UnitName, None] = {}
         for name in found:
             spec = self._rows[name].spec
+            if self._rows[name].is_masked:
+                return name, masked(name)
             if spec is not None and ruled_out and (lack := self._lack(spec, ruled_out)):
                 return name, lack
             for other in spec.requisite if spec is not None and not is_patient else ():

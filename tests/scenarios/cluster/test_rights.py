@@ -178,6 +178,7 @@ def test_the_leader_keeps_a_satellite_from_administering() -> None:
         commands.DrainNode(node=C, is_drained=True),
         commands.SetAttribute(node=C, name="site", value="x"),
         commands.AdoptSpec(unit=DB, node=S),
+        commands.SetMask(unit=DB, is_masked=False),
         commands.MoveUnit(unit=DB, node=B),
         commands.SetTicket(ticket="site", verb=commands.TicketVerb.GRANT, at_usec=0),
         commands.Pause(is_paused=True),

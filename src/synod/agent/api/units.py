@@ -13,6 +13,7 @@ from synod.api.parameters import (
     DisksParams,
     FailedCheckParams,
     JobParams,
+    MaskParams,
     MoveParams,
     NodeCheckParams,
     NoParams,
@@ -34,6 +35,7 @@ from synod.base.errors import NoSuchObjectError, UsageError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol import requests
 from synod.engine.status import cluster as views
+from synod.model.commands import SetMask
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, JobNote
 
 
@@ -130,6 +132,20 @@ async def restart(call: Call, params: RestartParams) -> Pending[None]:
 async def reload(call: Call, params: UnitParams) -> Pending[None]:
     """Reload every instance of a unit."""
     return call.submit(requests.ReloadUnits(unit=await _introduced(call, params)))
+
+
+@serves(methods.MASK)
+async def mask(call: Call, params: MaskParams) -> Pending[None]:
+    """Refuse every further start of a unit."""
+    command = SetMask(unit=await _introduced(call, params), is_masked=True, may_stop=params.get("now", False))
+    return call.submit(requests.Commit(command=command))
+
+
+@serves(methods.UNMASK)
+async def unmask(call: Call, params: UnitParams) -> Pending[None]:
+    """Allow starts of a unit again. It stays stopped."""
+    command = SetMask(unit=await _introduced(call, params), is_masked=False)
+    return call.submit(requests.Commit(command=command))
 
 
 @serves(methods.MOVE)

@@ -19,6 +19,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.requests import Commit, Request
 from synod.host import unit_files
 from synod.host.paths import Paths
+from synod.model.files import enablement
 from synod.model.files.names import is_quadlet
 from synod.model.files.store import ERROR_LENGTH_MAX, FILES_MAX, Files, ReportFiles
 from synod.model.state import ClusterState
@@ -107,6 +108,7 @@ class Installer:
             try:
                 await asyncio.to_thread(self._install, unmasked)
                 await self._unit_monitor.reload()
+                await self._change_links(view, unmasked)
                 await _wait_for_annotations(view)
             except SynodError as failure:
                 error = str(failure)[:ERROR_LENGTH_MAX]
@@ -120,6 +122,18 @@ class Installer:
             error=error,
             is_refusing=self._is_refusing,
         )
+
+    async def _change_links(self, view: NodeView, files: Files) -> None:
+        """Carry out ``synodctl enable`` and ``disable``. Raises SynodError."""
+        has_changed = False
+        for unit, is_enabled in enablement.requests_in(files):
+            if is_enabled and unit not in view.specs:
+                continue  # it has no gate here, so the next boot would start a second instance
+            if await self._unit_monitor.manager.set_enabled(unit, is_enabled=is_enabled):
+                _logger.info("%s %s for the cluster.", "Enabled" if is_enabled else "Disabled", unit)
+                has_changed = True
+        if has_changed:
+            await self._unit_monitor.reload()
 
     def _install(self, files: Files) -> None:
         containers, names = self._paths.quadlets.parent, unit_files.differing(self._paths, files)

@@ -133,7 +133,7 @@ def start(session: Session, units: tuple[str, ...], wait: bool) -> int:
                 raise
         else:
             return 0
-    return _change_each(
+    return change_each(
         session, methods.START, [JobParams(unit=unit, wait=wait) for unit in units], waits=wait
     )
 
@@ -145,7 +145,7 @@ def start(session: Session, units: tuple[str, ...], wait: bool) -> int:
 @pass_session
 def stop(session: Session, units: tuple[str, ...], wait: bool) -> int:
     """Stop every instance of units, after the units that depend on them."""
-    status = _change_each(
+    status = change_each(
         session, methods.STOP, [JobParams(unit=unit, wait=wait) for unit in units], waits=wait
     )
     if wait and not status:  # or else the last line would be what the stop has waited for
@@ -165,7 +165,7 @@ def restart(session: Session, units: tuple[str, ...], wait: bool, rolling: bool)
     """Restart units on every node that runs them, or start them if they are not running."""
     del wait
     if not rolling:
-        return _change_each(
+        return change_each(
             session, methods.RESTART, [RestartParams(unit=unit) for unit in units], waits=True
         )
     for unit in dict.fromkeys(units):
@@ -179,10 +179,10 @@ def restart(session: Session, units: tuple[str, ...], wait: bool, rolling: bool)
 @pass_session
 def reload(session: Session, units: tuple[str, ...]) -> int:
     """Make units reload their configuration on every node that runs them."""
-    return _change_each(session, methods.RELOAD, [UnitParams(unit=unit) for unit in units], waits=True)
+    return change_each(session, methods.RELOAD, [UnitParams(unit=unit) for unit in units], waits=True)
 
 
-def _change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT], *, waits: bool) -> int:
+def change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT], *, waits: bool) -> int:
     """Send a request for each unit in turn, also after a failure; return the status of the first failure."""
     status, failed = 0, []
     for unit, params in {job["unit"]: job for job in jobs}.items():

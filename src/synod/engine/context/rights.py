@@ -106,6 +106,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | commands.Join()
             | commands.RemoveNode()
             | commands.RestoreDesired()
+            | commands.SetMask()
             | commands.AdoptSpec()
             | SetFiles()
             | Subscribe()

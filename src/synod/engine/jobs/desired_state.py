@@ -40,7 +40,7 @@ from synod.model.rows import barred
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
-from synod.model.transaction import Transaction, pulled_in, stopping_cause
+from synod.model.transaction import Transaction, masked, pulled_in, stopping_cause
 from synod.model.unit_recovery import is_held_up
 
 HEARTBEAT_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -209,6 +209,8 @@ class DesiredStateProposer:
         """Propose or defer the entries of a request in state NEW."""
         if isinstance(request, PendingAwait) and self._is_left_out(request.unit):
             text = f"{request.unit} is not started: the same request starts a unit that conflicts with it"
+            rows = self._view.state.rows
+            text = next((masked(name) for name in pulled_in(rows, request.unit) if rows[name].is_masked), text)
             self._waiters.end(request, ExitStatus.FAILURE, text)
         elif isinstance(request, PendingAwait):
             request.defer(Usec(self._view.now + GATE_USEC))
@@ -218,7 +220,7 @@ class DesiredStateProposer:
             self._submit(request)
 
     def _is_left_out(self, provider: UnitName) -> bool:
-        """Whether the start of each local dependent omits the provider because of a conflict.
+        """Whether the start of each local dependent omits the provider, for a conflict or a mask.
 
         All dependents are checked, because an await does not name the dependent that pulled it in.
         """
@@ -287,6 +289,8 @@ class DesiredStateProposer:
     def _request_instance(self, gate: PendingGate, spec: UnitSpec) -> None:
         """Request this node's instance of a per-node unit. Usually only its providers need entries."""
         unit, row, state = gate.unit, self._view.row(gate.unit), self._view.state
+        if row.is_masked:
+            return self._waiters.end(gate, ExitStatus.FAILURE, masked(unit))
         here = state.nodes.get(self._view.me)
         reason = self._view.errors.get(unit) or (barred(spec, here) if here is not None else "")
         if row.lacks:

@@ -203,6 +203,7 @@ def show(node: Node, unit: UnitName) -> UnitDetails | None:
     return {
         **describe_unit(node, row),
         "spec": _spec(row),
+        "masked": row.is_masked,
         "revision": row.revision,
         "grants": grants,
         "reports": reports,

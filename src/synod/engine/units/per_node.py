@@ -205,7 +205,7 @@ class PerNodeController:
     def _may_be_here(self, unit: UnitName) -> bool:
         spec, here = self._view.spec(unit), self._view.state.nodes.get(self._view.me)
         is_allowed = spec is not None and here is not None and not (spec.is_floating or barred(spec, here))
-        return is_allowed and self._view.may_act_on(unit)
+        return is_allowed and not self._view.row(unit).is_masked and self._view.may_act_on(unit)
 
     def _fails_node_check(self, unit: UnitName) -> bool:
         view, spec = self._view, self._view.spec(unit)

@@ -45,6 +45,7 @@ RESCUE_TARGETS: Final = (UnitName("rescue.target"), UnitName("emergency.target")
 """They stop the bus and the network. So Synod's units conflict with them, and leave as in a shutdown."""
 DEFAULT_TARGET: Final = UnitName("default.target")
 
+_FILE_NOT_FOUND: Final = "org.freedesktop.DBus.Error.FileNotFound"
 _FINAL_TARGETS: Final = (SHUTDOWN_TARGET, *RESCUE_TARGETS)
 _TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-pending@")
 """Synod's own templates, which are always installed and have no aliases."""
@@ -150,6 +151,23 @@ class Manager:
     async def reset_failed_unit(self, unit: UnitName) -> None:
         """Reset a unit's failed state and its start rate counter."""
         await self._call("ResetFailedUnit", "s", unit)
+
+    async def set_enabled(self, unit: UnitName, *, is_enabled: bool) -> bool:
+        """Create or remove the links of a unit's [Install] section in /etc, and return whether any changed.
+
+        A unit that is missing, masked or generated is left as it is. Call daemon_reload() after a change.
+        """
+        try:
+            state = (await self._call("GetUnitFileState", "s", unit)).body[0]
+        except CallError as error:
+            if isinstance(error, NoSuchUnitError) or error.name == _FILE_NOT_FOUND:
+                return False
+            raise
+        if state in ("masked", "masked-runtime", "generated", "transient"):
+            return False
+        if is_enabled:
+            return bool((await self._call("EnableUnitFiles", "asbb", [unit], False, False)).body[1])
+        return bool((await self._call("DisableUnitFiles", "asb", [unit], False)).body[0])
 
     async def thaw_unit(self, unit: UnitName) -> None:
         """Undo ``systemctl freeze``. Raises CallError if the unit is frozen with its slice."""

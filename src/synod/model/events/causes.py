@@ -127,6 +127,8 @@ class Causes:
     ) -> Iterator[tuple[Event, Cause]]:
         if isinstance(command, commands.RecordRequest):
             yield _recorded_event(state, command), Cause(requester=_requester(command))
+        elif isinstance(command, commands.SetMask) and state.rows[command.unit].revision == state.applied:
+            self._requests[command.unit] = _Dated(state.applied, Cause(f"mask of {command.unit}"))
         elif isinstance(command, commands.SetDesired):
             verb = "start" if command.desired is Desired.STARTED else "stop"
             own = _request_cause(command)

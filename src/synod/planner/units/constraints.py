@@ -18,6 +18,7 @@ from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import declining, lack
+from synod.model.transaction import masked
 from synod.model.unit_state import AUTO_RESTART, UP_STATES
 from synod.planner.units.score import Reason
 
@@ -310,6 +311,8 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
     too_many = adoption.conflict(row, state.nodes, state.specs)
     if too_many:
         return too_many
+    if row.is_masked:
+        return masked(unit)
     if row.desired is Desired.STOPPED:
         return f"{unit} is stopped in the cluster; start it with: systemctl start {unit}"
     if row.lacks:

@@ -39,6 +39,8 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
         first = {text: node for node, text in sorted(reports.items(), reverse=True)}
         yield tuple(suggestions.adopt(unit, node) for node in sorted(first.values()))
     else:
+        if row.is_masked:
+            yield (suggestions.unmask(unit),)
         if not is_asked_for(state, row):
             yield (suggestions.ask_for(row),)
         for name in row.lacks:

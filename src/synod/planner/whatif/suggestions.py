@@ -22,6 +22,7 @@ from synod.model.commands import (
     Proof,
     ReportSpecs,
     SetDesired,
+    SetMask,
     SetNode,
     SetTicket,
     SpecReport,
@@ -79,6 +80,17 @@ def ask_for(row: Row) -> Suggestion:
         commands=lambda state: [
             SetDesired(unit=unit, desired=Desired.STARTED, node=next(iter(state.nodes)))
         ],
+    )
+
+
+def unmask(unit: UnitName) -> Suggestion:
+    """Suggest unmasking a unit, which is then still stopped."""
+    return Suggestion(
+        text=f"{unit} is masked",
+        otherwise=f"{unit} were unmasked",
+        effort=Effort.WORD,
+        verb=f"synodctl unmask {unit}",
+        commands=lambda _: [SetMask(unit=unit, is_masked=False)],
     )
 
 

@@ -6,7 +6,7 @@ The nodes install the files from the log, so the change goes on if synodctl ends
 
 import time
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -50,16 +50,19 @@ def query(session: Session, *, names: Iterable[str] = (), stems: Iterable[str] =
         raise BadReplyError(BAD_REPLY) from None
 
 
-def distribute(session: Session, files: Files, changed: Sequence[str]) -> None:
+def distribute(
+    session: Session, files: Files, changed: Sequence[str], show: Callable[[Stored], None] | None = None
+) -> None:
     """Commit the ``changed`` names of the files, wait for the online nodes, and print the result.
 
+    ``show`` prints it instead of report().
     Raises RefusedError or SynodError if a node refuses or fails, and IndefiniteError if the wait ends early.
     In these cases the change stays committed.
     """
     if changed:
         texts = {name: None if (one := files[name]) is None else b64encode(one).decode() for name in changed}
         session.change(methods.SET_FILES, SetFilesParams(files=texts))
-    stored = _wait(session, files, changed)
+    stored = _wait(session, files, show or (lambda last: report(session, files, changed, last.nodes)))
     if any(stored.contents.get(name) != data for name, data in files.items()):
         raise RefusedError("another command has changed the files again; see: synodctl cat UNIT")
     if nodes := stored.nodes_in("failed", "modified"):
@@ -70,7 +73,7 @@ def distribute(session: Session, files: Files, changed: Sequence[str]) -> None:
         raise RefusedError(f"{nodes} refused the files (AcceptFiles=no); make the same change there")
 
 
-def _wait(session: Session, files: Files, changed: Sequence[str]) -> Stored:
+def _wait(session: Session, files: Files, show: Callable[[Stored], None]) -> Stored:
     """Wait until no online node is installing. Print the last known state, also after an interruption."""
     deadline = time.monotonic() + (session.timeout_usec or CHANGE_USEC) / USEC_PER_SEC
     stored, awaited = None, ""
@@ -91,7 +94,7 @@ def _wait(session: Session, files: Files, changed: Sequence[str]) -> Stored:
         raise
     finally:
         if stored is not None:
-            report(session, files, changed, stored.nodes)
+            show(stored)
 
 
 def report(
