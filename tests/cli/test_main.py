@@ -90,6 +90,9 @@ CHANGES = {
         "init", {"cluster": "demo", "address": "fd00::1", "port": 99}),
     ("join", "node1", "--token", "T"): (
         "join", {"address": "node1", "port": None, "token": "T", "role": "automatic", "own_address": None}),
+    ("join", "node1", "--token", "T", "--force"): ("join", {
+        "address": "node1", "port": None, "token": "T", "role": "automatic", "own_address": None,
+        "force": True}),
     ("join", "node1:99", "--token", "T", "--role=witness", "--address=192.0.2.7"): ("join", {
         "address": "node1", "port": 99, "token": "T", "role": "witness", "own_address": "192.0.2.7"}),
 }  # fmt: skip

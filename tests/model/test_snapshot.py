@@ -293,6 +293,7 @@ def test_every_later_command_does_the_same_to_a_state_and_to_its_image(data: st.
         imager.applied(one, change)
         assert image.apply(one, index) == change
         assert image == state
+        assert all(row.desired is commands.Desired.STOPPED for row in state.rows.values() if row.is_masked)
         if data.draw(st.booleans()):
             data.draw(st.integers(0, 2).map(lambda count: imager.prepare(state, count)))
             encoded = imager.encode(state)

@@ -1,12 +1,23 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The messages of the join protocol: a stable encoding, older requests, and no secrets in log output."""
 
+from dataclasses import replace
+
 import msgpack
 import pytest
 
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import NodeName
-from synod.net.join import MEMBER_CODEC, NODE_CODEC, Greeting, JoinRefusal, JoinReply, JoinRequest, Member
+from synod.net.join import (
+    MEMBER_CODEC,
+    NODE_CODEC,
+    Greeting,
+    JoinRefusal,
+    JoinReply,
+    JoinRequest,
+    Member,
+    unit_list,
+)
 
 REQUEST = JoinRequest(token_id="i", secret="hush", node=NodeName("n"), request_pem=b"c", address="", port=7)
 MEMBER = Member(name=NodeName("m"), address="::1", port=7, role="voter", certificate_fingerprint="f")
@@ -60,3 +71,11 @@ def test_a_request_is_small() -> None:
                 token_id="i", secret="s", node=NodeName("n"), request_pem=bytes(16 << 10), address="", port=7
             )
         )
+
+
+def test_the_units_of_a_crowded_machine_fit_into_a_request() -> None:
+    mounts = [f"run-containers-{number:064}.mount" for number in range(2000)]
+    listed = unit_list([*mounts, "db.service"])
+    assert "db.service" in listed.split()
+    assert set(listed.split()) < {*mounts, "db.service"}
+    NODE_CODEC.encode(replace(REQUEST, request_pem=bytes(2000), running=listed))

@@ -46,7 +46,6 @@ from synod.agent.member.membership import Membership, MembershipFiles
 from synod.agent.member.runtime import GUARD_SEC, RunningMember, as_error
 from synod.agent.recovery.generation import complete_generation
 from synod.agent.recovery.verbs import Recovery
-from synod.api.reasons import first_names
 from synod.api.replies import Founded, Joined
 from synod.base.errors import (
     ConfigError,
@@ -465,8 +464,13 @@ class Daemon:
             raise
         await self._unit_monitor.manager.daemon_reload()
 
-    async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Joined:
-        """Join an existing cluster. Repeating the call has no effect."""
+    async def join(
+        self, host: str, port: int | None, token: str, role: str, address: str | None, *, is_forced: bool
+    ) -> Joined:
+        """Join an existing cluster. Repeating the call has no effect.
+
+        Unless ``is_forced``, the cluster refuses a machine that runs a further copy of an exclusive unit.
+        """
         async with self._enrolling:
             if self.member is not None:
                 self._check_same_cluster(token)
@@ -474,8 +478,9 @@ class Daemon:
             self._require_current_settings()
             node, own_port = own_name(), self._settings.port
             address = choose_address(address, self._settings.address, host)
+            running = [] if is_forced else await self._unit_monitor.running()
             membership = await self._joiner.join(
-                node, host, port or own_port, token, role, address, own_port, self._settings.log
+                node, host, port or own_port, token, role, address, own_port, self._settings.log, running
             )
             try:
                 await self._start(membership, is_new=True)
@@ -487,23 +492,7 @@ class Daemon:
             has_log = await self.require_member().catch_up(CATCH_UP_SEC)
             note = note_of_join(membership) if has_log else UNHEARD_NOTE
             row = await self._row_of_pair() if has_log else []
-            joined: Joined = {"cluster": membership.cluster, "already": False, "note": note, "row": row}
-            with contextlib.suppress(SynodError):  # the node has joined in any case
-                joined["warnings"] = await self._extra_instances()
-            return joined
-
-    async def _extra_instances(self) -> list[str]:
-        """Return a warning for each unit that runs here and thereby exceeds its Instances=."""
-        view = self.require_member().node.view
-        full = {}
-        for unit, row in view.state.rows.items():
-            limit, others = row.spec and row.spec.instances, sorted(set(row.running_on) - {view.me})
-            if limit and len(others) >= limit and row.grant_on(view.me) is None:
-                full[unit] = f"on {first_names(others, ', ')}, which is a conflict with Instances={limit}"
-        return [
-            f"{unit} runs here and {full[unit]}. To end the copy on this node, run: systemctl stop {unit}"
-            for unit in await self._unit_monitor.running(full)
-        ]
+            return {"cluster": membership.cluster, "already": False, "note": note, "row": row}
 
     async def _row_of_pair(self) -> list[str]:
         """Describe the row of synod-quorum(7) that applies. Installed devices get time for their checks."""

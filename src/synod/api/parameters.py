@@ -264,6 +264,7 @@ class JoinParams(InvitationParams):
 
     role: NotRequired[Text]
     own_address: NotRequired[Text | None]
+    force: NotRequired[Flag]
 
 
 class LifetimeParams(TypedDict):

@@ -511,8 +511,6 @@ class Joined(TypedDict):
     """Absent if the node was a member already."""
     row: NotRequired[list[str]]
     """The lines that describe the cluster's row in synod-quorum(7); empty if the table has none for it."""
-    warnings: NotRequired[list[str]]
-    """What to do about each unit that runs here and thereby exceeds its Instances=."""
 
 
 class TokenInfo(TypedDict):

@@ -197,7 +197,22 @@ GROUPS: Final = (
         ("logs", "monitor", "history", "report", "is-healthy", "metrics", "acknowledge", "reset-failed"),
     ),
     ("Analysis", ("list-dependencies", "dot", "critical-chain", "plot")),
-    ("Units", ("start", "stop", "restart", "reload", "enable", "disable", "mask", "unmask", "move", "rebalance", "adopt")),
+    (
+        "Units",
+        (
+            "start",
+            "stop",
+            "restart",
+            "reload",
+            "enable",
+            "disable",
+            "mask",
+            "unmask",
+            "move",
+            "rebalance",
+            "adopt",
+        ),
+    ),
     (
         "Nodes",
         (

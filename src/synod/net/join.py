@@ -31,7 +31,7 @@ import ipaddress
 import secrets
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -64,6 +64,9 @@ ISSUERS_MAX: Final = 5
 
 REQUEST_BYTES_MAX: Final = 16 << 10
 """The largest request. It is small because the sender is not authenticated yet."""
+
+UNIT_LIST_BYTES_MAX: Final = 12 << 10
+"""The part of a request that may name units: about 500 of them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,6 +113,14 @@ class JoinRequest:
     """The log backend that the node's settings specify."""
     level: int = 1
     """The feature level that the node's agent supports."""
+    running: str = ""
+    """The result of unit_list() for the units that run on the node. It may differ in a repeated request."""
+
+
+def unit_list(units: Iterable[str]) -> str:
+    """Join unit names by spaces. If they do not fit, omit the longest, such as the mounts of containers."""
+    text = " ".join(sorted(units, key=len))
+    return text if len(text) <= UNIT_LIST_BYTES_MAX else text[:UNIT_LIST_BYTES_MAX].rpartition(" ")[0]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,6 +17,7 @@ from synod.model.commands import (
     ReportUnnamed,
     RestoreDesired,
     SetDesired,
+    SetMask,
     SetNode,
     StopReason,
 )
@@ -142,3 +143,14 @@ def test_a_restore_starts_an_instance_that_was_forgotten_since_the_backup(log: L
     log.stop(JOB)
     assert not is_kept(log, A, B)
     assert restoring(log.state, backup) == [RestoreDesired(started=(DB, JOB), stopped=())]
+
+
+def test_a_masked_instance_is_kept_and_a_backup_restores_its_mask(log: Log) -> None:
+    assert not log.add(SetMask(unit=JOB, is_masked=True)).refusal
+    assert is_kept(log, A, B)
+    backup = decode_state(encode_state(log.state))
+    log.add(SetMask(unit=JOB, is_masked=False))
+    assert not log.start(JOB).refusal
+    for command in restoring(log.state, backup):
+        assert not log.add(command).refusal
+    assert "is masked" in log.start(JOB).refusal

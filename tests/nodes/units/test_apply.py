@@ -12,6 +12,7 @@ from tests.nodes.labs import needs
 pytestmark = [pytest.mark.system, needs(image="services", nodes=4)]
 
 SLEEP = "[Service]\nExecStart=/bin/sleep infinity\n"
+INSTALL = "[Install]\nWantedBy=multi-user.target\n"
 ADDRESS = "synod-address@10.77.0.50-24.service"
 
 
@@ -25,9 +26,9 @@ def trio(module_lab: Cluster) -> Cluster:
     return cluster
 
 
-def join(cluster: Cluster, node: str, role: str) -> str:
+def join(cluster: Cluster, node: str, role: str) -> None:
     token = cluster.request("node1", "token", role=role)["token"]
-    return cluster.ok(node, "sh", "-c", f"synodctl join node1 --token {token} 2>&1")
+    cluster.ok(node, "synodctl", "join", "node1", "--token", token)
 
 
 def apply(cluster: Cluster, files: dict[str, str], *options: str, status: int = 0) -> dict[str, str]:
@@ -167,9 +168,17 @@ def test_absent_refusing_and_new_nodes(trio: Cluster) -> None:
     trio.ok("node4", "systemctl", "start", "brought")
     trio.ok("node1", "synodctl", "edit", "--stdin", "brought", stdin="[X-Synod]\n")
     trio.ok("node1", "synodctl", "start", "--wait", "brought")
-    advice = join(trio, "node4", "satellite").splitlines()[-1]
-    assert advice.startswith("brought.service runs here and on node1")
-    trio.ok("node4", *advice.rpartition(": ")[2].split())
+    trio.lab.write("node1", f"{UNIT_DIRECTORY}/brought.service.d/install.conf", INSTALL)
+    trio.lab.write("node4", f"{UNIT_DIRECTORY}/brought.service.d/install.conf", INSTALL)
+    trio.ok("node1", "synodctl", "enable", "brought")
+    token = trio.request("node1", "token", role="satellite")["token"]
+    refused = trio.run("node4", "synodctl", "join", "node1", "--token", token)
+    assert refused.returncode == 12
+    assert "brought.service, which has Instances=1 and runs on node1" in refused.stderr
+    assert "node4" not in trio.states("node1")
+    trio.ok("node4", *refused.stderr.rpartition(": ")[2].split())
+    trio.ok("node4", "synodctl", "join", "node1", "--token", token)
+    trio.wait(lambda: trio.systemctl("node4", "is-enabled", "brought") == 0, "the new node has enabled it")
     for node in "node2", "node4":
         trio.wait(lambda node=node: trio.systemctl(node, "is-active", "late") == 0, f"late runs on {node}")
     assert trio.active("brought") == ["node1"]

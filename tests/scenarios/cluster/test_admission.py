@@ -8,12 +8,12 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Admit, DropToken, KeepToken
+from synod.engine.protocol.requests import Admit, DropToken, KeepToken, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.commands import RequestedRole
 from synod.model.levels import SUPPORTED_LEVEL
 from tests.log.etcd.cluster import Service
-from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, state, synodctl
+from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, on, state, synodctl, u
 
 TOKEN = KeepToken(token="t", secret_hash=b"secret", role=RequestedRole.SATELLITE, at_usec=1, expires_usec=9)
 ADMIT = Admit(
@@ -52,6 +52,21 @@ def test_a_request_that_would_be_refused_writes_nothing(world: CheckedWorld, nod
     assert node_of(world, "a").log_core.last_index == last
     assert synodctl(world, node, ADMIT).status == 0
     assert state(world).nodes[ADMIT.node].role is RequestedRole.SATELLITE
+
+
+@pytest.mark.parametrize(
+    ("running", "role", "is_refused"),
+    [("db", "voter", True), ("db", "witness", False), ("pool idle web other", "voter", False)],
+)
+def test_a_node_must_not_bring_an_instance_too_many(running: str, role: str, is_refused: bool) -> None:
+    world = cluster(on("db", "b"), on("pool", "b", instances=2), on("idle"), on("web", instances=None))
+    for name in "db", "pool", "web":
+        synodctl(world, "a", StartUnits(unit=u(name)))
+    world.run(3 * SEC)
+    assert synodctl(world, "a", replace(TOKEN, role=RequestedRole(role))).status == 0
+    call = synodctl(world, "a", replace(ADMIT, is_trial=True, running=tuple(map(u, running.split()))))
+    assert call.status == (ExitStatus.REFUSED if is_refused else 0)
+    assert call.answer.endswith("systemctl stop db.service") is is_refused
 
 
 def test_a_token_is_checked_against_a_log_in_etcd_too() -> None:

@@ -79,7 +79,9 @@ class Agent(Protocol):
     async def init(self, cluster: str, address: str | None, port: int | None) -> Founded:
         """Create a cluster."""
 
-    async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Joined:
+    async def join(
+        self, host: str, port: int | None, token: str, role: str, address: str | None, *, is_forced: bool
+    ) -> Joined:
         """Join an existing cluster."""
 
     async def token(self, role: RequestedRole, lifetime_usec: int) -> str:

@@ -44,7 +44,12 @@ class MembershipService:
         """Join a cluster."""
         role, own_address = params.get("role") or "automatic", params.get("own_address") or None
         return await call.agent.join(
-            params["address"], params.get("port"), params["token"], role, own_address
+            params["address"],
+            params.get("port"),
+            params["token"],
+            role,
+            own_address,
+            is_forced=params.get("force", False),
         )
 
     @serves(methods.CHECK_LEAVE)

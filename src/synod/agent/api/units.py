@@ -137,7 +137,9 @@ async def reload(call: Call, params: UnitParams) -> Pending[None]:
 @serves(methods.MASK)
 async def mask(call: Call, params: MaskParams) -> Pending[None]:
     """Refuse every further start of a unit."""
-    command = SetMask(unit=await _introduced(call, params), is_masked=True, may_stop=params.get("now", False))
+    command = SetMask(
+        unit=await _introduced(call, params), is_masked=True, may_stop=params.get("now", False)
+    )
     return call.submit(requests.Commit(command=command))
 
 

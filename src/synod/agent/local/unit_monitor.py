@@ -250,9 +250,10 @@ class UnitMonitor:
         await _read_each(held, lambda unit: self.manager.stop_unit(hold_of(unit), "fail"))
         return found.difference(await self._list(found) if held else listed)
 
-    async def running(self, units: Collection[UnitName]) -> list[UnitName]:
-        """Return those of the units that are up or starting here, annotated or not. Raises as Bus.call()."""
-        return sorted(unit for unit, row in (await self._list(units)).items() if row.is_running)
+    async def running(self) -> list[UnitName]:
+        """List the units that are up or starting here, except devices, scopes and slices."""
+        units = (row.unit for row in await self.manager.list_units(["*"]) if row.is_running)
+        return [unit for unit in units if not unit.endswith((".device", ".scope", ".slice"))]
 
     async def know(self, unit: UnitName) -> None:
         """Pass a new annotation to the engine, before the engine decides about a request for its unit.

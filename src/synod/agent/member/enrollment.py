@@ -17,7 +17,7 @@ from typing import Final, Protocol
 from synod.agent.local.unit_monitor import host_name
 from synod.agent.member.membership import Member, Membership, MembershipFiles
 from synod.base.errors import RefusedError, SynodError, UsageError
-from synod.base.ids import NodeName, is_node_name
+from synod.base.ids import NodeName, UnitName, is_node_name
 from synod.base.links import parse_addresses, split_addresses
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED, ETCD
@@ -35,7 +35,16 @@ from synod.net.authority import (
     issue,
     prove_issuer,
 )
-from synod.net.join import ISSUERS_MAX, Greeting, Issuer, JoinParameters, JoinReply, JoinRequest, join
+from synod.net.join import (
+    ISSUERS_MAX,
+    Greeting,
+    Issuer,
+    JoinParameters,
+    JoinReply,
+    JoinRequest,
+    join,
+    unit_list,
+)
 from synod.net.join import Member as WireMember
 from synod.net.keychain import FOUNDED, new_ring, remove_ring, save_ring
 from synod.net.keys import TlsIdentity, load_authority, load_identity, save_authority_key, save_identity
@@ -128,8 +137,12 @@ class Joiner:
         address: str,
         own_port: int,
         log: str,
+        running: Iterable[UnitName] = (),
     ) -> Membership:
-        """Send a join request to a member, save the keys in its reply, and return the membership."""
+        """Send a join request to a member, save the keys in its reply, and return the membership.
+
+        The member refuses if one of the ``running`` units would be an instance too many.
+        """
         token, address = parse_token(token_text), _address_list(address)
         if (node, token.id) not in self._pending:
             key = create_key()
@@ -145,6 +158,7 @@ class Joiner:
             role="" if role == "automatic" else role,
             log=log,
             level=SUPPORTED_LEVEL,
+            running=unit_list(running),
         )
         parameters = JoinParameters(token=token, request=request, key_pem=key, unanswered=unanswered)
         reply = await join(host, port, parameters)
@@ -298,7 +312,7 @@ class JoinAuthorizer:
 
 
 def _hashed(request: JoinRequest) -> JoinRequest:
-    return replace(request, secret=hash_secret(request.secret).hex())
+    return replace(request, secret=hash_secret(request.secret).hex(), running="")
 
 
 def _checked(request: JoinRequest) -> Admit:
@@ -324,6 +338,7 @@ def _checked(request: JoinRequest) -> Admit:
         role=_ROLES[request.role],
         level=request.level,
         at_usec=wall_clock_usec(),
+        running=tuple(map(UnitName, request.running.split())),
     )
 
 

@@ -165,6 +165,7 @@ def token(session: Session, role: str | None, ttl: int | None) -> None:
     help="Whether this node votes; a witness votes and runs no units.",
 )
 @_address_option
+@click.option("--force", is_flag=True, help="Join even if this machine runs a copy of an exclusive unit.")
 @request_options
 @pass_session
 def join(
@@ -174,6 +175,7 @@ def join(
     token_file: BinaryIO | None,
     role: str,
     address: Addresses,
+    force: bool,
 ) -> None:
     """Join the cluster that has a member at ADDR."""
     join_token = read_token(join_token, token_file, "token")
@@ -182,6 +184,8 @@ def join(
     if own_port is not None:
         raise UsageError("a node that joins listens on the default port; give --address without a port")
     params = JoinParams(address=host, port=port, token=join_token, role=role, own_address=own_address)
+    if force:
+        params["force"] = True
     data = _enroll(session, methods.JOIN, params)
     is_old = data["already"]
     session.output.note(
@@ -191,8 +195,6 @@ def join(
         session.output.note(data["note"])
     for line in data.get("row", ()):
         session.output.note(line)
-    for line in data.get("warnings", ()):
-        session.output.warning(line)
 
 
 @click.command()

@@ -15,7 +15,8 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import Admit
-from synod.model.commands import Command, Join
+from synod.model.commands import Command, Join, RequestedRole
+from synod.model.state import ClusterState
 
 NAME_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long a request waits for the name of a removed node; long enough for several elections."""
@@ -71,7 +72,8 @@ class Admission:
 
     def _accept(self, client: int, request: Admit) -> None:
         if request.is_trial:
-            self._reply(client, ExitStatus.SUCCESS, "")
+            surplus = _surplus(self._view.state, request)
+            self._reply(client, ExitStatus.REFUSED if surplus else ExitStatus.SUCCESS, surplus)
         else:
             self._naming[client] = (_command(request), Usec(self._view.now + NAME_USEC))
 
@@ -92,6 +94,28 @@ class Admission:
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
         self._view.outbox.put(Reply(client=client, status=status, text=text))
+
+
+def _surplus(state: ClusterState, request: Admit) -> str:
+    """Return the refusal for a node that runs a unit of which the cluster allows no further instance, or "".
+
+    Debian starts a service when it is installed. A witness gets no annotations, so its units are its own.
+    """
+    token, found = state.tokens.get(request.token), dict[str, str]()
+    if RequestedRole.WITNESS in (request.role, token and token.role):
+        return ""
+    for row in filter(None, map(state.rows.get, request.running)):
+        nodes = sorted({*row.found, *(grant.node for grant in row.counted)})
+        if row.is_masked:
+            found[row.unit] = "which is masked in the cluster"
+        elif row.spec is not None and row.spec.instances is not None and len(nodes) >= row.spec.instances:
+            found[row.unit] = f"which has Instances={row.spec.instances} and runs on {', '.join(nodes)}"
+    if not found:
+        return ""
+    return (
+        f"this machine runs {', and '.join(f'{unit}, {why}' for unit, why in found.items())}; "
+        f"nothing was changed; add --force, or first run here: systemctl stop {' '.join(found)}"
+    )
 
 
 def _command(request: Admit) -> Join:

@@ -210,7 +210,9 @@ class DesiredStateProposer:
         if isinstance(request, PendingAwait) and self._is_left_out(request.unit):
             text = f"{request.unit} is not started: the same request starts a unit that conflicts with it"
             rows = self._view.state.rows
-            text = next((masked(name) for name in pulled_in(rows, request.unit) if rows[name].is_masked), text)
+            text = next(
+                (masked(name) for name in pulled_in(rows, request.unit) if rows[name].is_masked), text
+            )
             self._waiters.end(request, ExitStatus.FAILURE, text)
         elif isinstance(request, PendingAwait):
             request.defer(Usec(self._view.now + GATE_USEC))

@@ -164,6 +164,8 @@ class Admit:
     """The time of the request in microseconds since 1970."""
     is_trial: bool = False
     """Only reply whether the token admits the node. The certificate is issued after that."""
+    running: tuple[UnitName, ...] = ()
+    """The units that run on the node. The trial fails if one of them would be an instance too many."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,8 +2,8 @@
 """The drop-in by which ``synodctl enable`` and ``disable`` reach every node.
 
 The links of ``systemctl enable`` depend on each node's unit file, so the cluster distributes the request
-instead. A node carries it out whenever the drop-in is pending (store.py): at once, after its absence, or when
-it joins. A later ``systemctl disable`` on that node is not undone.
+instead. A node carries it out whenever the drop-in is pending (store.py): at once, after its absence, or
+when it joins. A later ``systemctl disable`` on that node is not undone.
 """
 
 from collections.abc import Iterator

@@ -112,7 +112,9 @@ def _set_enabled(session: Session, rows: Iterable[UnitDetails], *, is_enabled: b
     units = []
     for unit in (row["unit"] for row in rows):
         if _is_static(index, unit):
-            session.output.note(f"{unit} is generated or has no [Install] section; there is nothing to {verb}.")
+            session.output.note(
+                f"{unit} is generated or has no [Install] section; there is nothing to {verb}."
+            )
         else:
             units.append(unit)
 
