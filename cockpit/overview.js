@@ -47,7 +47,7 @@ function nodes({ status, offer }) {
         return [
             name,
             h("a", { href: `#${cockpit.location.encode(["history"], { name })}` }, name),
-            label(NODE_TONES[state] ?? "warning", state),
+            label(NODE_TONES[state] ?? "warning", state === "unmanaged" ? "unattended" : state),
             leader ? `${role}, leader` : role,
             drained ? offer("undrain", name) : mayDrain && offer("drain", name),
         ];

@@ -65,7 +65,7 @@ def test_every_verb_is_offered(complete: Complete) -> None:
     lists = ["list-nodes", "list-units", "list-tickets", "list-dependencies"]
     lists += ["list-tokens", "list-sites", "list-locks"]
     assert complete("synodctl list-") == lists
-    assert complete("synodctl log ") == ["check", "dump", "migrate"]
+    assert complete("synodctl cluster-log ") == ["check", "dump", "migrate"]
 
 
 def test_options_and_their_values_are_offered(complete: Complete) -> None:
@@ -106,5 +106,5 @@ def test_without_an_agent_nothing_is_offered(complete: Complete) -> None:
 
 
 def test_files_are_left_to_bash(complete: Complete) -> None:
-    for verb in ("verify", "log check", "log dump"):
+    for verb in ("verify", "cluster-log check", "cluster-log dump"):
         assert complete(f"synodctl {verb} x")[0] == "compopt -o default"

@@ -60,7 +60,7 @@ def enter(request: pytest.FixtureRequest, tmp_path: Path, root: Path) -> Iterato
 
 
 def test_verbs_options_and_values(enter: Enter) -> None:
-    assert enter("log mi\t") == "log migrate"
+    assert enter("cluster-log mi\t") == "cluster-log migrate"
     assert enter("list-u\t--no-le\t--json=s\t") == "list-units --no-legend --json=short"
     assert enter("set-property Strategy=b\t") == "set-property Strategy=balanced"
 

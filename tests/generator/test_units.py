@@ -35,7 +35,6 @@ def test_the_set_is_complete():
         "synod-bound@.target",
         "synod-bus.service",
         "synod-disks.service",
-        "synod-drain.service",
         "synod-event@.service",
         "synod-exporter.service",
         "synod-exporter.socket",
@@ -65,6 +64,7 @@ def test_the_set_is_complete():
         "synod-push@.path",
         "synod-push@.service",
         "synod-push@.timer",
+        "synod-shutdown.service",
         "synod-skip-initrd.service",
         "synod-watchdog.service",
         "synod.service",
@@ -133,7 +133,7 @@ def test_a_hold_is_part_of_its_unit_and_not_bound_to_it():
     assert hold.value("Unit", "PartOf") == "%i"
     assert hold.last("Unit", "BindsTo") is None
     assert "x.service" in ordered_after(hold)
-    assert "synod-drain.service" in {name for name, _, _ in hold.names("Unit", "Before", HOST)}
+    assert "synod-shutdown.service" in {name for name, _, _ in hold.names("Unit", "Before", HOST)}
 
 
 def test_a_target_is_not_implicitly_ordered_after_the_mirrors_that_it_wants(tmp_path):

@@ -43,7 +43,7 @@ def state() -> ClusterState:
         (SetNode(node="b", state=NodeState.LEFT, boot="1"), False),
         (SetNode(node="b", state=NodeState.ONLINE, boot="2"), False),
         (SetNode(node="b", state=NodeState.ONLINE, boot="1"), True),
-        (SetNode(node="b", state=NodeState.UNMANAGED, boot="1"), True),
+        (SetNode(node="b", state=NodeState.UNATTENDED, boot="1"), True),
         (RemoveGroupDaemon(node="a", daemon=2), True),
     ],
 )

@@ -295,7 +295,7 @@ def test_deadlines_are_below_those_of_the_units(wait):
     units = WAIT.parents[1] / "units"
     for verb, unit in (
         ("release", "synod-hold@.service"),
-        ("drain", "synod-drain.service"),
+        ("drain", "synod-shutdown.service"),
         ("unmanaged", "synod.service"),
     ):
         line = next(

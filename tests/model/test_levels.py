@@ -43,7 +43,7 @@ def test_the_level_rises_with_the_last_member_and_survives_a_snapshot() -> None:
 
 
 @pytest.mark.parametrize("role", RequestedRole)
-@pytest.mark.parametrize("absence", [NodeState.LOST, NodeState.FENCED, NodeState.UNMANAGED])
+@pytest.mark.parametrize("absence", [NodeState.LOST, NodeState.FENCED, NodeState.UNATTENDED])
 def test_every_member_that_may_return_counts(role: RequestedRole, absence: NodeState) -> None:
     state = founded()
     state.nodes[C].role, state.nodes[C].state = role, absence

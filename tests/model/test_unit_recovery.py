@@ -84,7 +84,7 @@ def test_a_unit_is_given_up_when_every_node_is() -> None:
     assert [node for node in case.nodes if case.row.is_given_up_on(node)] == [A, B, C]
 
 
-@pytest.mark.parametrize("state", [NodeState.LOST, NodeState.LEAVING, NodeState.UNMANAGED])
+@pytest.mark.parametrize("state", [NodeState.LOST, NodeState.LEAVING, NodeState.UNATTENDED])
 def test_a_node_that_may_come_back_is_a_hope(state: NodeState) -> None:
     case = Case()
     case.nodes[B].state = state

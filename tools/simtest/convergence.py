@@ -105,7 +105,7 @@ def _confirm_original_off(world: CheckedWorld, name: NodeName) -> None:
 def resolve_conflicts(world: CheckedWorld, state: ClusterState, row: Row) -> None:
     """Stop the surplus pre-existing instances, as the alarm about a conflict recommends."""
     most = adoption.limit(row, state.nodes, state.specs)
-    if most is not None and row.found and adoption.conflict(row, state.nodes, state.specs):
+    if most is not None and row.found and adoption.surplus(row, state.nodes, state.specs):
         for name in sorted(row.found)[max(0, most - len(row.counted)) :]:
             if is_active(world.machines[name], row.unit):
                 world.systemctl(name, "stop", row.unit)

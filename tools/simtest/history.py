@@ -26,7 +26,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, DRAIN, hold_of, pending_of
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, SHUTDOWN, hold_of, pending_of
 from synod.sim.clock import Clock
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.network import Network
@@ -345,7 +345,7 @@ class History(Checker):
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Record a boot, or the start or the end of a unit."""
         spec = machine.specs.get(unit)
-        if unit == DRAIN and new == "active":
+        if unit == SHUTDOWN and new == "active":
             self._booted(machine)
         elif new in DOWN_STATES and old not in DOWN_STATES:
             self.ended[unit] = self._clock.now

@@ -76,7 +76,7 @@ from synod.host.systemd.bus import Bus
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 from synod.log.wal.replay import RejoinRequiredError
 from synod.model.commands import RequestedRole
-from synod.model.unit_state import DRAIN
+from synod.model.unit_state import SHUTDOWN
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
 from synod.net.tokens import LIFETIME_USEC, hash_secret, new_token, parse_token
@@ -243,7 +243,7 @@ class Daemon:
             _logger.warning("%s", text)
 
     async def _require_runtime(self, membership: Membership) -> None:
-        """Raise StorageError if /run is full. Before that, try to commit ``unmanaged`` to avoid fencing.
+        """Raise StorageError if /run is full. Before that, try to commit ``unattended`` to avoid fencing.
 
         The log does not need /run. An engine that has not read its units yet writes only empty files there.
         """
@@ -579,9 +579,9 @@ class Daemon:
         # The stop of the drain service requested this agent's departure. If that stop were still running, it
         # would send the same request to the next agent.
         try:
-            await self._unit_monitor.manager.start_unit(DRAIN)
+            await self._unit_monitor.manager.start_unit(SHUTDOWN)
         except SynodError as error:
-            _logger.warning("Cannot start %s, so the next shutdown may not be orderly: %s", DRAIN, error)
+            _logger.warning("Cannot start %s, so the next shutdown may not be orderly: %s", SHUTDOWN, error)
         await self._stop()
         self._reexecute()
 

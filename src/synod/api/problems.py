@@ -21,7 +21,7 @@ _NO_WATCHDOG: Final = "this node's watchdog does not run; see: systemctl status 
 _CRITICAL_ALARMS: Final = ("fencing-failed", "conflict", "stop-failed", "rogue")
 _NODE_STATES: Final = {
     "unknown": "unreachable",
-    "unmanaged": "unmanaged: its agent was stopped",
+    "unmanaged": "unattended: its agent was stopped",
     "unresponsive": "unresponsive: PID 1 does not answer",
 }
 

@@ -47,3 +47,8 @@ def prefix_length_hint(name: str) -> str:
     """Return "; write -24 instead of /24" for an address unit with a slash in its name, else ""."""
     found = re.match(r"synod-address@[^/]+/([0-9]{1,3})(?![0-9])", name)
     return f"; write -{found[1]} instead of /{found[1]}" if found else ""
+
+
+def state_word(state: str) -> str:
+    """Return the word for a node's state. In the log and in JSON, one has its name of release 0.1.0."""
+    return "unattended" if state == "unmanaged" else str(state)

@@ -164,7 +164,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
         "synod.cli.verbs.files.settings:cat_config",
         "Print the settings of this node and their origin.",
     ),
-    "log": ("synod.cli.verbs.log:log", "Inspect the cluster's log, or migrate it to or from etcd."),
+    "cluster-log": ("synod.cli.verbs.log:log", "Inspect the cluster's log, or migrate it to or from etcd."),
     "import": (
         "synod.cli.verbs.imports.command:take_over",
         "Import the configuration of another cluster manager.",
@@ -230,7 +230,7 @@ GROUPS: Final = (
     ),
     ("Membership", ("init", "token", "list-tokens", "revoke-token", "rotate-keys", "join", "leave")),
     ("Sites and tickets", ("site", "list-sites", "ticket")),
-    ("Cluster", ("pause", "resume", "poweroff", "set-property", "set-parent", "log")),
+    ("Cluster", ("pause", "resume", "poweroff", "set-property", "set-parent", "cluster-log")),
     ("Applications", ("group", "lock", "list-locks")),
     ("Backup and recovery", ("backup", "restore", "recover")),
     (
@@ -268,6 +268,9 @@ EVERYDAY: Final = (
 )
 """The verbs with which --help opens, in the order in which a new user meets them."""
 
+FORMER_NAMES: Final = {"log": "cluster-log"}
+"""The verbs that were renamed. The former names keep working, and are not shown."""
+
 _OPTIONAL_PACKAGES: Final = {
     "synod.lab": "synod-lab",
     "prometheus_client": "python3-prometheus-client",
@@ -284,6 +287,7 @@ class Verbs(VerbGroup):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return a verb's command, importing its module if necessary."""
+        cmd_name = FORMER_NAMES.get(cmd_name, cmd_name)
         if cmd_name not in LATER:
             return super().get_command(ctx, cmd_name)
         module, _, attribute = LATER[cmd_name][0].partition(":")

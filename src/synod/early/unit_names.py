@@ -26,7 +26,8 @@ OWN_UNITS = (
     "synod-gate@",
     "synod-hold@",
     "synod-pending@",
-    "synod-drain.",
+    "synod-shutdown.",
+    "synod-drain.",  # its name in release 0.1.0, now an alias
     "synod-isolate.",
     "synod-watchdog.",
     "synod-skip-initrd.",

@@ -5,7 +5,7 @@
     synod-wait want UNIT      wait until UNIT is up on some node                 (synod-await@UNIT.service)
     synod-wait release UNIT   wait until no other node needs this node's UNIT    (synod-hold@UNIT.service)
     synod-wait reload UNIT    wait until the reload has reached the other nodes  (the same, at a reload)
-    synod-wait drain          wait until the log lists this node as leaving      (synod-drain.service)
+    synod-wait drain          wait until the log lists this node as leaving      (synod-shutdown.service)
     synod-wait unmanaged      wait until the cluster knows that the agent stops  (synod.service)
 
 This program keeps no state, and the agent chooses its exit status. After any failure of the socket it

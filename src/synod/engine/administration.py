@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from synod.base.exits import ExitStatus
-from synod.base.ids import UnitName
+from synod.base.ids import UnitName, state_word
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.voters import two_machines
 from synod.engine.context.proposals import Proposals
@@ -176,7 +176,7 @@ class Administration:
         online = [name for name, row in nodes.items() if row.state is NodeState.ONLINE]
         told = tuple(name for name in online if view.is_reachable(name))
         missing = ", ".join(
-            f"{name} ({'unreachable' if name in online else row.state})"
+            f"{name} ({'unreachable' if name in online else state_word(row.state)})"
             for name, row in sorted(nodes.items())
             if name not in told and row.state not in (NodeState.LEAVING, NodeState.LEFT, NodeState.FENCED)
         )

@@ -58,5 +58,5 @@ class LocalAlarms:
             case AlarmKind.ROGUE:
                 may_run = view.grant(unit) is not None or not view.is_exclusive(unit)
                 return may_run or view.observed(unit).is_still
-            case AlarmKind.EVENT | AlarmKind.FENCING_FAILED | AlarmKind.CONFLICT:
+            case AlarmKind.EVENT | AlarmKind.FENCING_FAILED | AlarmKind.SURPLUS:
                 return False

@@ -133,7 +133,7 @@ class Locks:
             return True
         if view.is_registered:
             return not self._is_quorate()
-        # No lease expires if the local log is empty, or lists this node as leaving or unmanaged.
+        # No lease expires if the local log is empty, or lists this node as leaving or unattended.
         since = self._delayed_at.setdefault(request_id, view.now)
         return self._is_due(Usec(since + self._lease.timing.stop_at))
 

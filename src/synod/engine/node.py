@@ -678,7 +678,7 @@ class Node:
             self._close(snapshot.index, snapshot.term)
 
     def _close(self, index: Index, term: Term) -> None:
-        """Emit LogClosed, with the state and the voters for the next log (``synodctl log migrate``)."""
+        """Emit LogClosed, with the state and the voters for the log that a migration begins."""
         self.leader_changed(None, is_leading=False, confirmed_at=Usec(0))
         state, voters = self.state, tuple(first_voters(self.state.nodes, self.state.mesh))
         image = encode_state(replace(state, successor=""))
@@ -698,7 +698,7 @@ class Node:
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
         """Start or stop the leader's tasks, and send pending requests to the new leader.
 
-        A log that ``synodctl log migrate`` has closed has no leader. The leader of the next log counts
+        A log that a migration has closed has no leader. The leader of the next log counts
         leases from the beginning of that log.
         """
         if self.state.successor:

@@ -47,9 +47,9 @@ from synod.engine.protocol.requests import (
     SiteRequest,
     StartTogether,
     StartUnits,
+    StopAgent,
     StopUnits,
     TicketRequest,
-    Unmanage,
 )
 from synod.model.commands import (
     AdoptSpec,
@@ -96,7 +96,7 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             components.stop_failures.busy_mounts.handle(client, request)
         case LeaveForShutdown():
             components.departure.shut_down(client)
-        case Unmanage():
+        case StopAgent():
             components.agent_stop.handle(client, is_final=request.is_final)
         case Leave():
             is_forced = request.is_forced and not is_quorate

@@ -18,7 +18,7 @@ READ_SEC: Final = 20.0
 SERVICES: Final = (
     "synod.service",
     "synod-bus.service",
-    "synod-drain.service",
+    "synod-shutdown.service",
     "synod-fenced.service",
     "synod-groups.service",
     "synod-watchdog.service",

@@ -9,10 +9,10 @@ Invariant 2: an annotation alone stops nothing, and starts no unit that is stopp
     running when its node first annotated the unit is *pre-existing* (``Row.found``). It counts towards
     Instances= from the entry that reports it, so that no additional instance is placed.
 Invariant 3: pre-existing instances get grants where they run, if Instances= allows them all. Otherwise the
-    unit is in conflict, and no instance is started or stopped until an administrator stops one.
+    unit has a *surplus*, and no instance is started or stopped until an administrator stops one.
 Invariant 4: the annotations of witnesses and of nodes that have left do not count. A witness still reports
     them, so that its pre-existing instances are known.
-Invariant 5: a late instance (engine/units/late.py) causes no conflict. It counts as pre-existing only if
+Invariant 5: a late instance (engine/units/late.py) causes no surplus. It counts as pre-existing only if
     there is room for it, and is a rogue instance otherwise.
 
 Source: docs/safety.md, 7.1 and 7.2.
@@ -23,7 +23,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import NodeName, UnitName, state_word
 from synod.base.node_map import from_bitmap
 from synod.model.commands import (
     AdoptSpec,
@@ -44,7 +44,9 @@ UNHEARD: Final = "unknown"
 """The observed state of an instance that may run without a grant on a node that cannot report it."""
 LATE_LEVEL: Final = 2
 """The feature level from which the log records the time of a first annotation, and who has missed it."""
-_SILENT: Final = (NodeState.LOST, NodeState.LEAVING, NodeState.UNMANAGED)
+SURPLUS_LEVEL: Final = 2
+"""The feature level from which an alarm has the present words of surplus()."""
+_SILENT: Final = (NodeState.LOST, NodeState.LEAVING, NodeState.UNATTENDED)
 
 
 def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: int) -> None:
@@ -234,8 +236,8 @@ def claims(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
     return sorted(node for node in told if not _obstacle(row, node, nodes, specs))
 
 
-def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
-    """Describe the conflict that blocks starts and stops of a unit, and how to resolve it; "" if none.
+def surplus(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
+    """Describe the surplus instances that block starts and stops of a unit, and their cure; "" if none.
 
     This text is a format, with that of the obstacle in it: apply() ends an alarm whose stored text differs
     (model/alarms.py). Another wording needs a feature level, or replicas would diverge during an upgrade.
@@ -248,18 +250,27 @@ def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
     copies = sorted(dict.fromkeys([*row.found, *(grant.node for grant in row.counted)]))
     where = f"{row.unit} runs on {', '.join(copies)}"
     if row.found and len(copies) > most:
-        what = f"conflict: {where}, Instances={most}: nothing is started or stopped until this is resolved"
+        what = f"surplus: {where}, Instances={most}: nothing is started or stopped until this is resolved"
         # Do not suggest a node that holds a grant: a stop there would stop all instances.
         left = most - len(row.counted)
         stop_survivors = f" all but {left} of" if left > 0 else ""
         return f"{what}; run 'systemctl stop {row.unit}' on{stop_survivors} {', '.join(sorted(row.found))}"
     if len(copies) > most:
-        return f"conflict: {where}, Instances={most}; run 'synodctl stop {row.unit}', then start it again"
+        return f"surplus: {where}, Instances={most}; run 'synodctl stop {row.unit}', then start it again"
     for node in sorted(row.found):
         obstacle = _obstacle(row, node, nodes, specs)
         if obstacle:
-            return f"conflict: {row.unit} runs on {node} and cannot be granted there: {obstacle}"
+            return f"surplus: {row.unit} runs on {node} and cannot be granted there: {obstacle}"
     return ""
+
+
+def alarm_text(text: str, level: int) -> str:
+    """Return the result of surplus() in the words that the log has at a feature level."""
+    if level >= SURPLUS_LEVEL:
+        return text
+    return text.replace("surplus: ", "conflict: ", 1).replace(
+        "the node is unattended", "the node is unmanaged"
+    )
 
 
 def _is_unwanted(row: Row) -> bool:
@@ -272,7 +283,7 @@ def _obstacle(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> str:
     if nodes[node].role is RequestedRole.WITNESS:
         return f"a witness runs no units; stop it there with: systemctl stop {row.unit}"
     if nodes[node].state is not NodeState.ONLINE:
-        return f"the node is {nodes[node].state}"
+        return f"the node is {state_word(nodes[node].state)}"
     if row.is_masked:
         return f"it is masked in the cluster; stop it with: synodctl stop {row.unit}"
     if node not in row.reports:

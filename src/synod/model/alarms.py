@@ -76,21 +76,30 @@ def _add(alarms: Alarms, new: Alarm, index: int) -> Alarms:
     return [*kept, (index, new)]
 
 
-def uncured(alarms: Alarms, rows: Mapping[UnitName, Row], nodes: adoption.Nodes, specs: SpecIndex) -> Alarms:
+def uncured(
+    alarms: Alarms, rows: Mapping[UnitName, Row], nodes: adoption.Nodes, specs: SpecIndex, level: int
+) -> Alarms:
     """Return the alarms except those whose cause is gone according to the replicated state."""
-    return [(at, alarm) for at, alarm in alarms if not _is_cured(alarm, rows.get(alarm.unit), nodes, specs)]
+    return [
+        (at, alarm)
+        for at, alarm in alarms
+        if not _is_cured(alarm, rows.get(alarm.unit), nodes, specs, level)
+    ]
 
 
-def _is_cured(alarm: Alarm, row: Row | None, nodes: adoption.Nodes, specs: SpecIndex) -> bool:
+def _is_cured(alarm: Alarm, row: Row | None, nodes: adoption.Nodes, specs: SpecIndex, level: int) -> bool:
     state = nodes[alarm.node].state if alarm.node in nodes else NodeState.LEFT
     match alarm.kind:
         case AlarmKind.EVENT:
             return False
         case AlarmKind.FENCING_FAILED:
             return state not in (NodeState.LOST, NodeState.LEAVING)
-        case AlarmKind.CONFLICT:
+        case AlarmKind.SURPLUS:
             # The text names the nodes on which to stop the unit, so an outdated text would do harm.
-            return row is None or shortened(adoption.conflict(row, nodes, specs)) != alarm.text
+            text = (
+                adoption.alarm_text(adoption.surplus(row, nodes, specs), level) if row is not None else None
+            )
+            return text is None or shortened(text) != alarm.text
         case AlarmKind.STOP_FAILED | AlarmKind.ROGUE:
             # Fencing drops the observed state of each unit whose end it proves.
             is_proved_down = state is NodeState.FENCED and (row is None or alarm.node not in row.observed)

@@ -54,7 +54,7 @@ class NodeState(StrEnum):
     """The log has proof that the node's incarnation no longer runs any exclusive unit."""
     LEAVING = "leaving"
     LEFT = "left"
-    UNMANAGED = "unmanaged"
+    UNATTENDED = "unmanaged"
 
 
 class StopReason(StrEnum):
@@ -503,7 +503,7 @@ class AlarmKind(StrEnum):
 
     EVENT = "event"
     FENCING_FAILED = "fencing-failed"
-    CONFLICT = "conflict"
+    SURPLUS = "conflict"
     STOP_FAILED = "stop-failed"
     ROGUE = "rogue"
     FILE_ERROR = "file-error"

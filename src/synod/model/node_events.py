@@ -16,7 +16,7 @@ class NodeEvent(StrEnum):
     FENCED = "fenced"
     LEAVING = "leaving"
     LEFT = "left"
-    UNMANAGED = "unmanaged"
+    UNATTENDED = "unmanaged"
     NEW_INCARNATION = "new-incarnation"
     """Another incarnation registers. The node's row still describes the previous incarnation."""
     REMOVED = "removed"

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from synod.base.codec import SINCE
-from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.ids import Epoch, NodeName, UnitName, state_word
 from synod.base.links import LINKS_MAX, split_addresses
 from synod.base.node_map import NodeMap
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -459,7 +459,7 @@ class NodeRow:
     port: int
     fingerprint: str
     role: RequestedRole = RequestedRole.AUTOMATIC
-    state: NodeState = NodeState.UNMANAGED
+    state: NodeState = NodeState.UNATTENDED
     boot: str = ""
     """The incarnation that the node last reported. Grants of any other incarnation are void."""
     since: int = 0
@@ -611,7 +611,7 @@ class NodeRow:
     def state_text(self) -> str:
         """The node's state for a sentence that begins with "the node is"."""
         if not self.is_going_off:
-            return self.state.value
+            return state_word(self.state)
         return "off" if self.state is NodeState.FENCED else "off or shutting down"
 
     @property
@@ -623,7 +623,7 @@ class NodeRow:
                 return "first run 'synodctl leave' there, or shut it down"
             case NodeState.LEAVING:
                 return f"wait until it has stopped them; {confirm}"
-            case NodeState.UNMANAGED:
+            case NodeState.UNATTENDED:
                 return f"start its agent and run 'synodctl leave' there; {confirm}"
             case _:
                 return f"bring it back and run 'synodctl leave' there; {confirm}"
@@ -642,7 +642,7 @@ class NodeRow:
     @property
     def is_silent(self) -> bool:
         """Whether the states of the node's units are unknown, because its agent or its PID 1 is missing."""
-        return self.state in (NodeState.LOST, NodeState.UNMANAGED) or self.is_unresponsive
+        return self.state in (NodeState.LOST, NodeState.UNATTENDED) or self.is_unresponsive
 
     @property
     def ends_with_lease(self) -> bool:

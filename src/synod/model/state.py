@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 from typing import assert_never
 
 from synod.base.codec import SINCE
-from synod.base.ids import NodeName, UnitName, is_unit_name
+from synod.base.ids import NodeName, UnitName, is_unit_name, state_word
 from synod.model import adoption, disk_rules, failback, members, parents
 from synod.model.addresses import OWNER_LEVEL, Addresses
 from synod.model.adoption import Annotations
@@ -222,7 +222,7 @@ class ClusterState:
             if row.unnamed_on and not isinstance(command, ReportUnnamed):
                 row.unnamed_on = {}
         if self.alarms and not change.refusal:
-            self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs)
+            self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs, self.level)
         if change.nodes and all(level > self.level for level in self._levels()):
             self._raise_level(min(self._levels(), default=self.level))
         return change
@@ -541,11 +541,11 @@ class ClusterState:
     def _set_node(self, command: SetNode, index: int) -> Change:
         row = self.nodes[command.node]
         is_leased = row.is_leaving_with_lease and self.level >= LEASED_SHUTDOWN_LEVEL
-        has_departed = row.state in (NodeState.LEFT, NodeState.LEAVING, NodeState.UNMANAGED)
+        has_departed = row.state in (NodeState.LEFT, NodeState.LEAVING, NodeState.UNATTENDED)
         if not command.boot and has_departed and not is_leased:
-            return Change(refusal=f"'{command.node}' has declared itself {row.state}")
+            return Change(refusal=f"'{command.node}' has declared itself {state_word(row.state)}")
         if command.since is not None and command.since != row.since:
-            return Change(refusal=f"'{command.node}' became {row.state} by a later log entry")
+            return Change(refusal=f"'{command.node}' became {state_word(row.state)} by a later log entry")
         if row.state is NodeState.FENCED and command.boot in ("", row.boot):
             return Change(refusal=f"this incarnation of '{command.node}' was fenced and cannot return")
         if command.boot and self.awaits_proof(row, command.boot, command.origin):
@@ -614,7 +614,8 @@ class ClusterState:
     def _remove(self, command: RemoveNode, index: int) -> Change:
         row = self.nodes[command.node]
         if row.state not in (NodeState.LEFT, NodeState.FENCED) and not self.is_off(row):
-            return Change(refusal=f"'{row.name}' is {row.state} and may still run units; {row.removal_hint}")
+            word = state_word(row.state)
+            return Change(refusal=f"'{row.name}' is {word} and may still run units; {row.removal_hint}")
         del self.nodes[command.node]
         self.applications.node_changed(command.node, NodeEvent.REMOVED, self.nodes, index)
         self.rotation = index
@@ -641,7 +642,9 @@ class ClusterState:
         # units.
         is_out_of_sight = row.state is not NodeState.ONLINE
         if command.proof is Proof.OPERATOR and (not is_out_of_sight or row.since != command.since):
-            return Change(refusal=f"'{command.node}' is {row.state} and was reachable in the meantime")
+            return Change(
+                refusal=f"'{command.node}' is {state_word(row.state)} and was reachable in the meantime"
+            )
         lost_at = row.since if command.proof is Proof.LEASE else None
         self._set_state(row, NodeState.FENCED, index)
         row.newcomer, row.is_going_off = None, command.proof is Proof.OPERATOR

@@ -14,7 +14,7 @@ An administrator sets a *local* ticket. A *shared* ticket is a copy from the tic
 from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass, replace
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import NodeName, UnitName, state_word
 from synod.model.commands import (
     Change,
     DeclineTicket,
@@ -143,7 +143,7 @@ def _use(tickets: Tickets, node: NodeRow | None, command: UseTicket) -> str:
     if not known.is_shared or (command.is_used and (known.missing_verbs or node is None)):
         return f"'{command.node}' may not use the ticket '{command.ticket}'"
     if node is not None and node.since != command.since:
-        return f"'{command.node}' became {node.state} by a later log entry"
+        return f"'{command.node}' became {state_word(node.state)} by a later log entry"
     others = tuple(name for name in known.users if name != command.node)
     tickets[command.ticket] = replace(known, users=(*others, command.node) if command.is_used else others)
     return ""

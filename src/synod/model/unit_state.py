@@ -21,7 +21,7 @@ AUTO_RESTART: Final = "auto-restart"
 RESTART_JOBS: Final = ("restart", "try-restart")
 DOWN_JOBS: Final = ("stop", *RESTART_JOBS)
 """The job types that begin by stopping the unit."""
-DRAIN: Final = UnitName("synod-drain.service")
+SHUTDOWN: Final = UnitName("synod-shutdown.service")
 """The service whose stop job runs first in a shutdown."""
 UNCHECKED: Final = "the check of its file system has not ended"
 """``LocalUnit.remains`` of a mount until a check has a result."""

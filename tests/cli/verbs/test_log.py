@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl log`` on a damaged or unreadable log. tests/golden/cli/ has its output for an intact log."""
+"""``synodctl cluster-log`` on a damaged or unreadable log. tests/golden/cli/ has an intact one."""
 
 import json
 import os
@@ -41,12 +41,12 @@ def flip(path: Path, offset: int) -> None:
 def test_a_flipped_bit_is_one_line_with_its_place_and_a_hint(log: Path, synodctl: Synodctl) -> None:
     frames = [
         fact["offset"]
-        for fact in json.loads(synodctl("log", "dump", str(log), "--json=short").out)
+        for fact in json.loads(synodctl("cluster-log", "dump", str(log), "--json=short").out)
         if "frame" in fact
     ]
     flip(log, frames[1] + 30)
     for verb in ("check", "dump"):
-        ran = synodctl("log", verb, str(log))
+        ran = synodctl("cluster-log", verb, str(log))
         assert (ran.status, ran.err.count("\n")) == (1, 1)
         assert ran.err.startswith(f"synodctl: '{log}' is damaged at offset {frames[1]}: ")
         assert ran.err.endswith(HINT)
@@ -56,15 +56,15 @@ def test_a_flipped_bit_is_one_line_with_its_place_and_a_hint(log: Path, synodctl
 def test_another_file_does_not_advise_this_node_to_leave(log: Path, synodctl: Synodctl, verb: str) -> None:
     other = log.with_name("notes")
     other.write_text("hello")
-    ran = synodctl("log", verb, str(other))
+    ran = synodctl("cluster-log", verb, str(other))
     assert ran.status == 1
     assert ran.err.endswith("it is not a Synod log; to inspect this node's own log, omit FILE\n")
 
 
 def test_what_is_whole_before_the_damage_is_printed(log: Path, synodctl: Synodctl) -> None:
-    whole = synodctl("log", "dump", str(log)).out
+    whole = synodctl("cluster-log", "dump", str(log)).out
     flip(log, log.stat().st_size - 1)
-    ran = synodctl("log", "dump", str(log))
+    ran = synodctl("cluster-log", "dump", str(log))
     assert ran.status == 1
     assert ran.out
     assert whole.startswith(ran.out)
@@ -73,7 +73,7 @@ def test_what_is_whole_before_the_damage_is_printed(log: Path, synodctl: Synodct
 def test_an_incomplete_last_write_is_no_damage(log: Path, synodctl: Synodctl) -> None:
     with log.open("ab") as file:
         file.write(b"torn")
-    ran = synodctl("log", "check", str(log))
+    ran = synodctl("cluster-log", "check", str(log))
     assert (ran.status, ran.err) == (0, "")
     assert "Incomplete: 4 bytes" in ran.out
 
@@ -90,7 +90,7 @@ def test_a_snapshot_that_does_not_fit_is_one_line(
     log: Path, synodctl: Synodctl, spoil: Callable[[Path], object], reason: str
 ) -> None:
     spoil(snapshots.snapshot_of(log))
-    ran = synodctl("log", "check", str(log))
+    ran = synodctl("cluster-log", "check", str(log))
     assert (ran.status, ran.out, ran.err.count("\n")) == (1, "", 1)
     assert reason in ran.err
     assert ran.err.endswith(HINT)
@@ -103,7 +103,7 @@ def test_a_log_that_is_about_to_begin_anew_fits(log: Path, synodctl: Synodctl) -
     owner, snapshot = found
     snapshots.stage(log, owner, replace(snapshot, index=Index(6), term=Term(2)))
     put_in_place(snapshots.snapshot_of(log))
-    ran = synodctl("log", "check", str(log))
+    ran = synodctl("cluster-log", "check", str(log))
     assert (ran.status, ran.err) == (0, "")
     assert "up to entry 6, " in ran.out
     assert "the log will be rewritten to begin after it\n" in ran.out
@@ -114,8 +114,13 @@ def test_a_user_without_privileges_is_told(log: Path, synodctl: Synodctl) -> Non
     log.chmod(0o600)
     os.seteuid(NOBODY)
     try:
-        ran = synodctl("log", "check", str(log))
+        ran = synodctl("cluster-log", "check", str(log))
     finally:
         os.seteuid(0)
     assert (ran.status, ran.out) == (4, "")
     assert ran.err == f"synodctl: access to '{log}' is denied; try: sudo synodctl ...\n"
+
+
+def test_the_former_name_of_the_verb_works(log: Path, synodctl: Synodctl) -> None:
+    ran = synodctl("log", "dump", str(log))
+    assert (ran.status, ran.out) == (0, synodctl("cluster-log", "dump", str(log)).out)

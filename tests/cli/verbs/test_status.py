@@ -129,8 +129,8 @@ def test_status_of_a_unit(agent: ScriptedAgent, synodctl: Synodctl, health: str,
             "requires b.mount: no node may run it (x)",
         ),
         (
-            "conflict: a.mount runs on n, m; run 'systemctl stop a.mount' on m",
-            "conflict: it runs on n, m; run 'systemctl stop a.mount' on m",
+            "surplus: a.mount runs on n, m; run 'systemctl stop a.mount' on m",
+            "surplus: it runs on n, m; run 'systemctl stop a.mount' on m",
         ),
     ],
 )

@@ -132,6 +132,6 @@ def test_settings_that_contradict_the_cluster_are_told_in_one_line(etcd: Servers
     machine = Machine(tmp_path, NAMES[0], etcd)
     assert contradiction(machine.settings, machine.membership) == (
         "synod.conf has Log=etcd, but the cluster 'demo' keeps its log on its nodes; this node uses "
-        "that log until you run 'synodctl log migrate'"
+        "that log until you run 'synodctl cluster-log migrate'"
     )
     assert contradiction(machine.settings, replace(machine.membership, log=ETCD)) == ""

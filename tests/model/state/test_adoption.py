@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.model.adoption import conflict
+from synod.model.adoption import alarm_text, surplus
 from synod.model.commands import (
     AdoptSpec,
     Desired,
@@ -106,7 +106,7 @@ def test_who_cannot_be_heard_may_have_begun_what_it_was_granted(log: Log) -> Non
     log.add(SetDesired(unit=APP, node=A, desired=Desired.STARTED))
     order = NewGrant(unit=APP, instance=0, node=B)
     log.add(Plan(revision=log.state.revision, revokes=(), grants=(order,)))
-    log.add(SetNode(node=B, state=NodeState.UNMANAGED, boot="b1"))
+    log.add(SetNode(node=B, state=NodeState.UNATTENDED, boot="b1"))
     log.report(A, UnitSpec(unit=APP, instances=None))
     log.add(AdoptSpec(unit=APP, node=A))
     assert log.state.rows[APP].grants == {}
@@ -156,7 +156,7 @@ def test_an_operator_s_confirmation_is_void_once_the_node_was_heard(log: Log) ->
         return log.add(command).refusal
 
     assert "was reachable in the meantime" in word(log.state.nodes[B].since)
-    for state in (NodeState.LOST, NodeState.UNMANAGED, NodeState.LEAVING):
+    for state in (NodeState.LOST, NodeState.UNATTENDED, NodeState.LEAVING):
         boot = "" if state is NodeState.LOST else log.state.nodes[B].boot
         log.add(SetNode(node=B, state=state, boot=boot))
         assert log.state.nodes[B].state is state
@@ -217,7 +217,13 @@ def test_a_oneshot_result_counts_for_its_request_and_its_boot_only(log: Log) -> 
 def test_the_text_of_a_conflict_is_a_format(log: Log) -> None:
     """apply() compares it with the text of an alarm, which another version may have written."""
     found_by(log, A, B)
-    assert conflict(log.state.rows[DB], log.state.nodes, log.state.specs) == (
-        "conflict: db.service runs on a, b, Instances=1: nothing is started or stopped until this is "
+    assert surplus(log.state.rows[DB], log.state.nodes, log.state.specs) == (
+        "surplus: db.service runs on a, b, Instances=1: nothing is started or stopped until this is "
         "resolved; run 'systemctl stop db.service' on all but 1 of a, b"
     )
+
+
+def test_a_cluster_of_level_1_stores_the_alarm_in_the_words_of_its_older_agents() -> None:
+    text = "surplus: db.service runs on a and cannot be granted there: the node is unattended"
+    older = "conflict: db.service runs on a and cannot be granted there: the node is unmanaged"
+    assert (alarm_text(text, 1), alarm_text(text, 2)) == (older, text)

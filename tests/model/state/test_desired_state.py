@@ -94,7 +94,7 @@ def test_a_unit_that_no_node_has_cannot_be_requested(log: Log) -> None:
 def test_a_unit_that_the_nodes_disagree_about_from_the_start_cannot_be_requested() -> None:
     log = Log()
     log.add(found())
-    log.add(SetNode(node=A, state=NodeState.UNMANAGED, boot="a1"))
+    log.add(SetNode(node=A, state=NodeState.UNATTENDED, boot="a1"))
     log.report(A, DB_SPEC)  # it has no voice, hence nothing is adopted
     assert log.state.rows[DB].spec is None
     assert "synodctl adopt db.service --from NODE" in log.start(DB).refusal

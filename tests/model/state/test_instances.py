@@ -132,7 +132,7 @@ def test_a_report_ends(log: Log, event: str) -> None:
     elif event == "new stop":
         log.stop(JOB)
     else:
-        register(log, A, NodeState.ONLINE if event == "new agent" else NodeState.UNMANAGED)
+        register(log, A, NodeState.ONLINE if event == "new agent" else NodeState.UNATTENDED)
     assert is_kept(log, B)
 
 

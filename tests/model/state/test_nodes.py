@@ -23,7 +23,7 @@ def test_the_first_entry_founds_the_cluster_and_its_first_node() -> None:
     log = Log()
     assert log.add(found()) == Change(nodes=(A,))
     assert (log.state.cluster, log.state.cluster_id) == ("demo", "id")
-    assert log.state.nodes[A].state is NodeState.UNMANAGED
+    assert log.state.nodes[A].state is NodeState.UNATTENDED
 
 
 def test_a_cluster_is_founded_once(log: Log) -> None:
@@ -38,7 +38,7 @@ def test_a_token_admits_one_node_once(log: Log) -> None:
     assert "'b' is taken" in log.add(join(B, "u")).refusal
     assert log.add(join(C, "u")) == Change(nodes=(C,))
     assert log.state.tokens == {}
-    assert log.state.nodes[C].state is NodeState.UNMANAGED
+    assert log.state.nodes[C].state is NodeState.UNATTENDED
 
 
 def test_a_node_says_its_own_state_and_incarnation(log: Log) -> None:
@@ -49,13 +49,13 @@ def test_a_node_says_its_own_state_and_incarnation(log: Log) -> None:
 
 def test_a_promise_is_void_after_a_departure(log: Log) -> None:
     online = log.state.nodes[A].since
-    log.add(SetNode(node=A, state=NodeState.UNMANAGED, boot="a1", has_watchdog=False))
+    log.add(SetNode(node=A, state=NodeState.UNATTENDED, boot="a1", has_watchdog=False))
     late = SetNode(node=A, state=NodeState.ONLINE, boot="a1", has_watchdog=True, since=online)
     assert "by a later log entry" in log.add(late).refusal
-    assert (log.state.nodes[A].state, log.state.nodes[A].has_watchdog) == (NodeState.UNMANAGED, False)
+    assert (log.state.nodes[A].state, log.state.nodes[A].has_watchdog) == (NodeState.UNATTENDED, False)
 
 
-@pytest.mark.parametrize("own", [NodeState.LEFT, NodeState.LEAVING, NodeState.UNMANAGED])
+@pytest.mark.parametrize("own", [NodeState.LEFT, NodeState.LEAVING, NodeState.UNATTENDED])
 def test_what_a_node_said_itself_no_peer_contradicts(log: Log, own: NodeState) -> None:
     log.add(SetNode(node=B, state=own, boot="b1"))
     assert "has declared itself" in log.add(SetNode(node=B, state=NodeState.LOST)).refusal
@@ -107,7 +107,7 @@ def test_a_drain_is_an_administrator_s_request_about_a_node(log: Log) -> None:
     assert "not a node" in log.add(DrainNode(node=C, is_drained=True)).refusal
 
 
-@pytest.mark.parametrize("state", [NodeState.ONLINE, NodeState.LEAVING, NodeState.UNMANAGED])
+@pytest.mark.parametrize("state", [NodeState.ONLINE, NodeState.LEAVING, NodeState.UNATTENDED])
 def test_a_node_that_may_run_units_is_not_removed(log: Log, state: NodeState) -> None:
     log.add(SetNode(node=B, state=state, boot="b1"))
     assert "may still run units" in log.add(RemoveNode(node=B)).refusal

@@ -268,7 +268,7 @@ def test_what_was_typed_counts_though_the_lease_ran_out_while_the_agent_hung(
 
 
 @BOTH_RELEASES
-def test_a_stopped_agent_is_unmanaged_and_its_units_run_on(running: Cluster) -> None:
+def test_a_stopped_agent_is_unattended_and_its_units_run_on(running: Cluster) -> None:
     before = lives(running)
     running.ok("node2", "systemctl", "stop", "synod.service")
     running.wait(lambda: running.states("node1")["node2"] == "unmanaged", "node1 knows of it")

@@ -51,7 +51,7 @@ def test_a_refused_shutdown_stops_nothing(running: Cluster, verb: str) -> None:
     assert running.systemctl("node1", "--check-inhibitors=yes", verb) != 0
     time.sleep(2)  # what must not begin has no event to wait for
     assert running.states()["node1"] == "online"
-    assert running.systemctl("node1", "is-active", "-q", "synod-drain.service") == 0
+    assert running.systemctl("node1", "is-active", "-q", "synod-shutdown.service") == 0
     assert before == (
         running.invocation("node1", "db.service"),
         running.invocation("node2", "web.service"),
@@ -83,7 +83,7 @@ def test_a_shutdown_that_is_cancelled_leaves_a_member_that_stays(running: Cluste
         running.wait(lambda: running.states()["node1"] == "online", "node1 stays", timeout=30)
         running.wait(lambda: running.active("web.service") == ["node2"], "web is back", timeout=30)
     assert running.invocation("node1", "db.service") == db
-    running.ok("node1", "systemctl", "is-active", "-q", "synod-drain.service")
+    running.ok("node1", "systemctl", "is-active", "-q", "synod-shutdown.service")
     hold = "synod-hold@db.service.service"
     running.wait(lambda: running.property("node1", hold, "ActiveState") == "active", "the hold is back")
 

@@ -136,7 +136,9 @@ def test_only_a_boot_removes_the_watchdogs_deadline(lab: Lab) -> None:
     assert shell(lab, script).stdout == "1\n0"
 
 
-@pytest.mark.parametrize(("line", "word"), [("synodctl log mi", "migrate"), ("fencectl conf", "confirm")])
+@pytest.mark.parametrize(
+    ("line", "word"), [("synodctl cluster-log mi", "migrate"), ("fencectl conf", "confirm")]
+)
 def test_bash_completes_what_the_program_knows(lab: Lab, line: str, word: str) -> None:
     program = line.split()[0]
     script = (

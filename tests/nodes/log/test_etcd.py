@@ -135,7 +135,7 @@ def test_a_node_that_dies_while_the_log_moves_follows_when_it_is_back(trio: Clus
             configure(trio, node, log=log)
             trio.settle()
         victim = next(node for node in NODES[:2] if node != holder(trio))
-        moving = trio.begin("node3", "synodctl", "log", "migrate")
+        moving = trio.begin("node3", "synodctl", "cluster-log", "migrate")
         if log == "embedded":  # while it writes the log that it is to go on with
             begun = disk(trio, victim) / "log" / "wal"
             kill_as_soon_as(trio, victim, begun.exists)
@@ -150,7 +150,7 @@ def test_a_node_that_dies_while_the_log_moves_follows_when_it_is_back(trio: Clus
 
 
 def refusal(cluster: Cluster) -> str:
-    refused = cluster.run("node1", "synodctl", "log", "migrate")
+    refused = cluster.run("node1", "synodctl", "cluster-log", "migrate")
     assert refused.returncode != 0
     return refused.stderr
 
@@ -166,7 +166,7 @@ def test_the_log_moves_both_ways_and_nothing_else_does(trio: Cluster) -> None:
         assert f"'node3' is not ready: set Log={log}" in refusal(trio)
         configure(trio, "node3", log=log)
         trio.settle()
-        trio.ok("node1", "synodctl", "log", "migrate", timeout=90)
+        trio.ok("node1", "synodctl", "cluster-log", "migrate", timeout=90)
         wait_moved(trio, log)
         assert trio.ok("node3", "synodctl", "get-attribute", "node2", "rack") == "7"
         assert [copies(trio.lab, unit)[-1].run for unit in ("db", "web")] == before

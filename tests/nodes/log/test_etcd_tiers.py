@@ -37,7 +37,7 @@ def wait_for_mesh(cluster: Cluster) -> tuple[str, ...]:
 def migrate(cluster: Cluster, log: str) -> None:
     configure(cluster, log)
     cluster.settle()
-    cluster.ok("node6", "synodctl", "log", "migrate", timeout=90)
+    cluster.ok("node6", "synodctl", "cluster-log", "migrate", timeout=90)
     cluster.wait(lambda: all(cluster.status(node).get("log") == log for node in NODES), "all have migrated")
     cluster.settle()
 

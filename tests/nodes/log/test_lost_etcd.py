@@ -36,7 +36,7 @@ def test_the_local_copy_is_restored_and_returns_to_etcd(new_lab: Cluster) -> Non
     for log in ("etcd", "embedded"):
         configure(log)
         cluster.wait(lambda: cluster.is_quorate(NODE), "the node has a quorum")
-        cluster.ok(NODE, "synodctl", "log", "migrate", timeout=90)
+        cluster.ok(NODE, "synodctl", "cluster-log", "migrate", timeout=90)
         cluster.ok(NODE, "synodctl", "undrain", NODE)
         status = cluster.status(NODE)
         assert status["applied_index"] > status["generation"] > 0

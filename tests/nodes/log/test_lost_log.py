@@ -126,7 +126,7 @@ def test_a_flipped_bit_while_the_watchdog_is_armed(seated: Cluster) -> None:
     seated.wait(lambda: not seated.armed(), "nothing is left to guard")
     assert seated.active("seat.service") == []
     assert refusal(seated, cursor).startswith(f"'{LOG}/wal' is damaged at offset ")
-    checked = seated.run("node3", "synodctl", "log", "check")
+    checked = seated.run("node3", "synodctl", "cluster-log", "check")
     assert (checked.returncode, checked.stderr.count("\n")) == (ExitStatus.FAILURE, 1)
     assert "is damaged at offset" in checked.stderr
     come_back(seated)

@@ -244,7 +244,7 @@ def test_a_voter_that_fails_during_the_drain_ends_the_run(control: Control) -> N
         cluster.wait(lambda: cluster.states()["node1"] == "drained", "the drain begins", 60)
         cluster.ok("node3", "systemctl", "stop", "synod.service")
         cluster.ok("node2", "touch", "/run/continue")
-        assert "node3 is unmanaged" in run.result()
+        assert "node3 is unattended" in run.result()
         assert changes(control.refuses_to_reboot("--limit=node2")) == [0]
 
 

@@ -77,7 +77,9 @@ def test_a_node_that_returns_after_a_compaction_has_the_events_of_its_absence(tr
     trio.settle()
     # Until then, node1 shows the state of its old log, in which all nodes are online.
     trio.wait(lambda: trio.status("node1")["is_current"], "node1 has caught up")
-    assert json.loads(trio.ok("node1", "synodctl", "log", "check", "--json"))["after"] > fenced["index"]
+    assert (
+        json.loads(trio.ok("node1", "synodctl", "cluster-log", "check", "--json"))["after"] > fenced["index"]
+    )
     trio.wait(lambda: not trio.request("node1", "history")["warnings"], "node1 has copied", poll=1)
     assert events(trio, "node1", "node-fenced") == [fenced]
     assert fenced["time"] < returned

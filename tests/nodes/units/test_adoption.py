@@ -96,7 +96,7 @@ def test_two_copies_of_one_are_a_conflict_until_one_is_stopped(plain: Cluster) -
     annotate(plain, annotated())
     plain.wait(lambda: plain.rows()["old.service"]["conflict"], "the conflict is seen")
     reason = plain.rows()["old.service"]["reason"]
-    assert reason.startswith("conflict: old.service runs on node1, node2, Instances=1: ")
+    assert reason.startswith("surplus: old.service runs on node1, node2, Instances=1: ")
     assert reason.endswith("run 'systemctl stop old.service' on node2")
     assert reason in plain.ok("node3", "synodctl", "status")
     assert reason in plain.ok("node3", "synodctl", "why", "old.service")

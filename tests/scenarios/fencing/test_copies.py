@@ -76,7 +76,7 @@ def test_an_original_without_a_watchdog_is_fenced_although_its_copy_is_connected
     assert world["b"].boots == 2
 
 
-def test_an_unmanaged_original_needs_an_administrator_s_confirmation() -> None:
+def test_an_unattended_original_needs_an_administrator_s_confirmation() -> None:
     world = running()
     world["b"].stop_agent()
     world.run(2 * SEC)

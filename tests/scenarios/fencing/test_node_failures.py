@@ -113,7 +113,7 @@ def test_an_agent_that_is_stopped_leaves_its_units_alone_and_comes_back_for_a_st
     order = Order(world)
     world["a"].stop_agent()
     world.run_until(lambda: world["a"].agent is None, "the agent is gone")
-    assert state_of(world, "a") is NodeState.UNMANAGED
+    assert state_of(world, "a") is NodeState.UNATTENDED
     world.run(10 * SEC)
     assert not [line for line in order.lines if not line.startswith("synod-")]
     assert systemctl(world, "b", "restart", "web").status == 0
@@ -403,7 +403,7 @@ def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:
     world.run_until(lambda: world["b"].watchdog.is_armed, "b arms its watchdog")
     world["b"].stop_agent()  # the watchdog is announced while "unmanaged" is still uncommitted
     world.run(10 * SEC)
-    assert state_of(world, "b") is NodeState.UNMANAGED
+    assert state_of(world, "b") is NodeState.UNATTENDED
     assert where(world, "db") == "b"
 
 

@@ -165,7 +165,7 @@ def test_an_agent_that_stops_before_it_has_registered_disarms_the_watchdog(*, is
         world["b"].stop_agent()
     world.run(30 * SEC)
     assert world["b"].boots == 1
-    assert state_of(world, "b") is (NodeState.LEAVING if is_shutdown else NodeState.UNMANAGED)
+    assert state_of(world, "b") is (NodeState.LEAVING if is_shutdown else NodeState.UNATTENDED)
 
 
 # synodctl poweroff
@@ -208,9 +208,9 @@ def test_poweroff_is_refused_while_a_node_cannot_be_told_unless_it_is_forced() -
     world.run(2 * SEC)
     call = synodctl(world, "a", PowerOffAll())
     assert call.status == ExitStatus.REFUSED
-    assert call.answer.startswith("cannot power off c (unmanaged); nothing was changed")
+    assert call.answer.startswith("cannot power off c (unattended); nothing was changed")
     call = synodctl(world, "a", PowerOffAll(is_forced=True))
-    assert call.answer == "Powering off a, b, but not c (unmanaged)."
+    assert call.answer == "Powering off a, b, but not c (unattended)."
     world.run(40 * SEC)
     assert [name for name, machine in world.machines.items() if machine.is_on] == ["c"]
 

@@ -11,7 +11,7 @@ from synod.base.messages import MessageId
 from synod.engine.cluster.departure import Departure
 from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.model.commands import Desired
-from synod.model.unit_state import DRAIN
+from synod.model.unit_state import SHUTDOWN
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -112,11 +112,11 @@ def test_a_start_request_during_the_recheck_brings_the_unit_back() -> None:
     world.run(500 * MSEC)
     world.systemctl("c", "stop", u("web"))
     view = node_of(world, "c").view
-    world.run_until(lambda: view.jobs.is_stale(DRAIN), "the agent has heard of the job")
+    world.run_until(lambda: view.jobs.is_stale(SHUTDOWN), "the agent has heard of the job")
     revision = view.row(u("web")).revision
     world.synodctl("a", MoveTo(unit=u("web"), node=NodeName("c")))
     world.run_until(lambda: view.row(u("web")).revision > revision, "the request is applied")
-    premise(view.jobs.is_stale(DRAIN) or view.jobs.is_stale(u("web")), "the log is faster than PID 1")
+    premise(view.jobs.is_stale(SHUTDOWN) or view.jobs.is_stale(u("web")), "the log is faster than PID 1")
     world.run(4 * SEC)
     assert (where(world, "web"), row(world, "web").desired) == ("c", Desired.STARTED)
     assert said(world["c"], MessageId.REQUEST_DROPPED, "web")

@@ -83,7 +83,7 @@ def test_more_copies_than_may_run_are_a_conflict() -> None:
     annotate(world, spec("db"))
     assert (where(world, "db"), runs(world, "db")) == ("ab", 2)
     (alarm,) = alarms(world, "db")
-    assert alarm.startswith("conflict: db.service runs on a, b, Instances=1: nothing is started or stopped")
+    assert alarm.startswith("surplus: db.service runs on a, b, Instances=1: nothing is started or stopped")
     assert "systemctl stop db.service" in alarm
     assert alarm.endswith("on b")  # a came first and was granted: a stop there would be a stop of all
     systemctl(world, "b", "stop", "db")
@@ -99,7 +99,7 @@ def test_a_copy_that_is_annotated_later_is_no_rogue() -> None:
     becomes(world, lambda: len(row(world, "db").grants) == 1, "that of a is granted")
     annotate(world, spec("db"), "bc")
     assert (where(world, "db"), runs(world, "db")) == ("ab", 2)
-    assert [text for text in alarms(world, "db") if "conflict" in text]
+    assert [text for text in alarms(world, "db") if "surplus" in text]
     # The failed instance is not placed again: the pre-existing instance takes over its grant.
     world["a"].services.crash(u("db"))
     becomes(world, lambda: [grant.node for grant in row(world, "db").grants.values()] == [B], "b is granted")

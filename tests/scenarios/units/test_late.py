@@ -64,7 +64,7 @@ def test_a_second_instance_that_began_after_the_annotation_is_stopped(how: str, 
     world.run(10 * SEC)
     assert (where(world, "db"), runs(world, "db", "ab")) == (home, 1)
     assert len(said(world["c"], MessageId.ROGUE_COPY, "db")) == 1
-    assert not any("conflict" in text for text in alarms(world, "db"))
+    assert not any("surplus" in text for text in alarms(world, "db"))
     state = node_of(world, "a").state
     assert decode_state(encode_state(state)).rows == state.rows
 
@@ -119,7 +119,7 @@ def test_two_older_instances_are_a_conflict_and_keep_running() -> None:
     world.network.heal_all()
     world.run(15 * SEC)
     (alarm,) = alarms(world, "db")
-    assert (alarm.startswith("conflict"), alarm.endswith("on c"), where(world, "db")) == (True, True, "ac")
+    assert (alarm.startswith("surplus"), alarm.endswith("on c"), where(world, "db")) == (True, True, "ac")
     systemctl(world, "c", "stop", "db")
     becomes(world, lambda: not alarms(world, "db"), "the conflict ends")
 

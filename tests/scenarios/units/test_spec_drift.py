@@ -89,7 +89,7 @@ def test_fewer_instances_stop_nothing_and_start_nothing_more() -> None:
     homes = where(world, "db")
     annotate(world, spec("db", instances=1))
     assert (where(world, "db"), runs(world, "db")) == (homes, 2)
-    assert any(text.startswith("conflict: db.service runs on") for text in alarms(world, "db"))
+    assert any(text.startswith("surplus: db.service runs on") for text in alarms(world, "db"))
     assert synodctl(world, "a", Drain(node=NodeName(homes[0]), is_drained=True)).status == 0
     becomes(world, lambda: where(world, "db") == homes[1], "one is left, and none is started for it")
     assert runs(world, "db") == 2
@@ -118,7 +118,7 @@ def test_an_adopted_limit_stops_nothing_that_ran_without_one() -> None:
     assert synodctl(world, "a", Adopt(unit=u("db"), node=B)).status == 0
     world.run(5 * SEC)
     assert (where(world, "db"), runs(world, "db")) == ("abc", 3)
-    assert any(text.startswith("conflict: ") for text in alarms(world, "db"))
+    assert any(text.startswith("surplus: ") for text in alarms(world, "db"))
 
 
 def test_from_exclusive_to_per_node_and_back_restarts_nothing() -> None:
@@ -129,7 +129,7 @@ def test_from_exclusive_to_per_node_and_back_restarts_nothing() -> None:
     becomes(world, lambda: where(world, "db") == "abc", "it is wanted, and it may run everywhere")
     annotate(world, spec("db"))
     assert (where(world, "db"), runs(world, "db")) == ("abc", 3)
-    assert any(text.startswith("conflict: ") for text in alarms(world, "db"))
+    assert any(text.startswith("surplus: ") for text in alarms(world, "db"))
 
 
 def test_a_provider_is_up_for_others_also_when_its_number_is_not_limited_any_more() -> None:

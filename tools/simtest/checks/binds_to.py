@@ -4,7 +4,7 @@
 A unit is an orphan while it is active and its provider is up nowhere, because the provider stopped, crashed
 or lost its machine. The time counts from the latest of: the start of that period, when the node's agent last
 caught up with the log, when the unit's stop last waited for its own dependents, and when a node of the
-provider was last unmanaged, or lost in a paused cluster. It also counts from the last failure of the calls
+provider was last unattended, or lost in a paused cluster. It also counts from the last failure of the calls
 to PID 1 on the unit's node, or on the node where the provider has ended (docs/safety.md, 3.17).
 """
 
@@ -127,7 +127,7 @@ class BindsToChecker(Checker):
         """Whether the silence of the provider's node must stop nothing (docs/safety.md, 3.9 and 4.1)."""
         hosts = state.rows[provider].hosts() if provider in state.rows else []
         states = [state.nodes[name].state for name in hosts]
-        return NodeState.UNMANAGED in states or (state.is_paused and NodeState.LOST in states)
+        return NodeState.UNATTENDED in states or (state.is_paused and NodeState.LOST in states)
 
     @staticmethod
     def _is_bound(machine: Machine, binding: _Binding) -> bool:

@@ -85,6 +85,6 @@ class Waiters:
                 view = member.node.view
                 has_shared = any(one.is_shared for one in view.state.tickets.values())
                 if not (view.ticket_deadlines or has_shared or view.claimed):
-                    return requests.Unmanage()
+                    return requests.StopAgent()
                 seen = await self._agent.jobs.read(UnitName("synod.service"))
-                return requests.Unmanage(is_final=seen.job == "stop")
+                return requests.StopAgent(is_final=seen.job == "stop")

@@ -9,7 +9,7 @@ whose agent is not running. Except in the last two cases, the daemon keeps tryin
 Invariant 1: no exclusive unit starts on this node, not even by Restart=.
 Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,
     because nothing renews the lease. Without a watchdog they keep running: the other nodes know that the
-    node is unmanaged, or have a fence device for it. Units whose grants came from a wrong state, and the
+    node is unattended, or have a fence device for it. Units whose grants came from a wrong state, and the
     units of a copy, always stop. As in engine/fencing/forced_stop.py, units and their parts are killed
     shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
     The holders of enforced locks count as exclusive units.

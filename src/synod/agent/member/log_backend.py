@@ -95,7 +95,7 @@ def contradiction(settings: Settings, membership: Membership) -> str:
         return ""
     return (
         f"synod.conf has Log={settings.log}, but the cluster '{membership.cluster}' keeps its log "
-        f"{PLACES[membership.log]}; this node uses that log until you run 'synodctl log migrate'"
+        f"{PLACES[membership.log]}; this node uses that log until you run 'synodctl cluster-log migrate'"
     )
 
 

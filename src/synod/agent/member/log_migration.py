@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Migrates a cluster's log from its nodes into etcd, or back, while units run (synodctl log migrate).
+"""Migrates a cluster's log into etcd, or back, while units run (synodctl cluster-log migrate).
 
 An entry closes the old log, and no later entry takes effect. A node that applies this entry has the state
 with which the new log begins, so nothing is lost. The next step depends on the direction. In neither

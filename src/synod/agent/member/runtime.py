@@ -58,7 +58,7 @@ from synod.engine.protocol.events import (
     Tick,
     make_batch,
 )
-from synod.engine.protocol.requests import Admit, Request, Unmanage
+from synod.engine.protocol.requests import Admit, Request, StopAgent
 from synod.host.journal import Journal
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles
@@ -76,7 +76,7 @@ GUARD_SEC: Final = 0.5
 """The interval between checks of the gate files. A start in between is detected as a rogue instance."""
 REFRESH_SEC: Final = 2.0
 """The interval between checks that the member list on disk matches the log."""
-UNMANAGE_SEC: Final = 10.0
+UNATTENDED_SEC: Final = 10.0
 """How long avoid_fencing() waits for its two commits. Enough for several elections."""
 
 _logger = logging.getLogger(__name__)
@@ -283,12 +283,12 @@ class RunningMember:
         return self._registered.is_set()
 
     async def avoid_fencing(self) -> None:
-        """Commit ``unmanaged`` if this node relies on a fence device, which would otherwise power it off.
+        """Commit ``unattended`` if this node relies on a fence device, which would otherwise power it off.
 
         Also commit it if no watchdog is announced, because the expiry of the lease then permits no takeover.
         Gives up without a quorum, and leaves at least half of an armed watchdog's time for stopping units.
         """
-        seconds, deadline = UNMANAGE_SEC, self._watchdog.deadline
+        seconds, deadline = UNATTENDED_SEC, self._watchdog.deadline
         if deadline is not None:
             seconds = min(seconds, (deadline - now()) / USEC_PER_SEC / 2)
         with contextlib.suppress(TimeoutError):
@@ -296,7 +296,7 @@ class RunningMember:
                 await self._registered.wait()
                 state, me = self.node.state, self.membership.node
                 if self.node.view.relies_on_device or not state.nodes[me].has_watchdog:
-                    await self.ask(Unmanage())
+                    await self.ask(StopAgent())
 
     async def require_ready_to_move(self) -> str:
         """Return the backend to migrate to. Raises RefusedError with the first obstacle to a migration."""

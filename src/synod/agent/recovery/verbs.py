@@ -256,7 +256,7 @@ class Recovery:
         if settings.log != EMBEDDED:
             raise RefusedError(
                 "a restored cluster keeps its log on its nodes; set Log=embedded in synod.conf, restart "
-                "synod.service, and run 'synodctl log migrate' after the restore"
+                "synod.service, and run 'synodctl cluster-log migrate' after the restore"
             )
         node, address = own_name(), settings.address or own_address(None, "Address= in synod.conf")
         places = [(row, host) for row in rows for host in split_addresses(row.address)]

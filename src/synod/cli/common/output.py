@@ -23,12 +23,12 @@ NOTHING: Final = "-"
 
 _COLOURS: Final = {
     **dict.fromkeys(("active", "online", "started", "ok"), "green"),
-    **dict.fromkeys(("failed", "lost", "fenced", "error", "conflict", "critical"), "red"),
+    **dict.fromkeys(("failed", "lost", "fenced", "error", "surplus", "critical"), "red"),
     **dict.fromkeys(
         (
             "suspect",
             "leaving",
-            "unmanaged",
+            "unattended",
             "unresponsive",
             "drained",
             "activating",

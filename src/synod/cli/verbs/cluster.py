@@ -33,6 +33,7 @@ from synod.base.errors import (
     UsageError,
 )
 from synod.base.exits import ExitStatus
+from synod.base.ids import state_word
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Address, Node, Span
 from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
@@ -419,7 +420,7 @@ def print_nodes(output: Output, rows: list[NodeInfo], noun: str = "node") -> Non
         "NODE": [row["name"] for row in rows],
         "ADDRESS": [*map(_endpoint, rows)],
         "ROLE": [row["role"] for row in rows],
-        "STATE": [row["state"] for row in rows],
+        "STATE": [state_word(row["state"]) for row in rows],
         "LEADER": [row["leader"] for row in rows],
     }
     if any(row["child"] for row in rows):

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl log``: inspects the log files on disk."""
+"""``synodctl cluster-log``: inspects the log files on disk."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,7 +20,7 @@ from synod.log.wal.wal import FILE
 file_argument = click.argument("file", required=False, metavar="[FILE]", type=click.Path(path_type=Path))
 
 
-@click.group(cls=VerbGroup)
+@click.group("cluster-log", cls=VerbGroup)
 def log() -> None:
     """Inspect the cluster's log, or migrate it to or from etcd."""
 

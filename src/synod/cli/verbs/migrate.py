@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl log migrate``: moves the log to etcd, or back to the nodes."""
+"""``synodctl cluster-log migrate``: moves the log to etcd, or back to the nodes."""
 
 import time
 from typing import Final

@@ -353,5 +353,5 @@ def _unit_row(row: UnitInfo) -> tuple[object, ...]:
     reason = without_subject(unit, row["reason"])
     if row["health"] == UNKNOWN:
         return unit, UNKNOWN, UNKNOWN, state or UNKNOWN, reason
-    state = "conflict" if row["conflict"] else state
+    state = "surplus" if row["conflict"] else state
     return unit, row["desired"], first_names(row["placed_on"], " "), state, reason

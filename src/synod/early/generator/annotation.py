@@ -232,7 +232,7 @@ class Annotation:
             "After=synod-gate@" + name + ".service synod.target",
             *self.conditions(name),
             "Wants=synod-hold@" + name + ".service",
-            "Before=synod-drain.service",
+            "Before=synod-shutdown.service",
             *self.late(),
             *self.proof(self.conditions(name)),
         ]

@@ -8,7 +8,7 @@ Every wait has a timeout, so that a machine can shut down without a quorum.
 - Shutdown: commit ``leaving``, let PID 1 stop the units, and keep the agent running until the log has
   recorded that they are down. The node keeps its lease and its watchdog meanwhile, in case it fails. If a
   stop has failed, the node declares itself lost: the expiry of its lease is then the proof.
-- Agent stop: commit ``unmanaged`` and wait until the watchdog is disarmed. The units keep running. Without
+- Agent stop: commit ``unattended`` and wait until the watchdog is disarmed. The units keep running. Without
   that commit the watchdog stays armed, and the exclusive units stop when the lease expires.
 - ``synodctl leave``: see DepartureState, which docs/state-machines.md draws.
 - ``synodctl poweroff``: a single entry lists all nodes as leaving, and each then begins its own shutdown.
@@ -206,8 +206,8 @@ class Departure:
         self._final_clients: Final[Clients] = {}
         """Clients that keep the agent running, at the end of a shutdown, until the stops are committed."""
         self._agent_stop_clients: Final[Clients] = {}
-        self._is_unmanaging = False
-        """Whether ``unmanaged`` was proposed for the waiting clients."""
+        self._is_stop_proposed = False
+        """Whether ``unattended`` was proposed for the waiting clients."""
         self._linger_until: Usec | None = None
         self._leave_clients: Final[Clients] = {}
         self._leaving_proposal = 0
@@ -297,7 +297,7 @@ class Departure:
 
     def shutdown_begun(self, *, is_rescue: bool = False) -> None:
         """Record that the machine is shutting down, and propose ``leaving``. Later calls do nothing."""
-        if is_rescue:  # synod-drain.service may have called first
+        if is_rescue:  # synod-shutdown.service may have called first
             self._view.set_rescuing()
             self._view.outbox.enqueue(self._view.specs)
         if self._view.is_shutting_down:
@@ -359,8 +359,8 @@ class Departure:
             self.shutdown_begun()  # the barriers of other nodes may arrive before PID 1's signal
             view.outbox.put(PowerOffMachine())
 
-    def unmanage(self, client: int) -> None:
-        """Reply when the agent may exit. Outside a shutdown, first commit ``unmanaged``."""
+    def stop_agent(self, client: int) -> None:
+        """Reply when the agent may exit. Outside a shutdown, first commit ``unattended``."""
         view = self._view
         self._stay_until, self._vote_until = Usec(view.now + LEAVE_USEC), Usec(view.now + VOTE_USEC)
         if not view.has_log or (view.is_shutting_down and not view.is_current):
@@ -370,17 +370,17 @@ class Departure:
             self._final_clients[client] = Usec(view.now + grace + QUORUM_USEC)
         else:
             self._agent_stop_clients[client] = Usec(view.now + AGENT_STOP_USEC)
-            self._is_unmanaging, self._linger_until = False, None
+            self._is_stop_proposed, self._linger_until = False, None
 
     def reconcile_agent_stop(self) -> None:
-        """Propose ``unmanaged`` for the clients of an agent stop, and reply once the agent may exit."""
+        """Propose ``unattended`` for the clients of an agent stop, and reply once the agent may exit."""
         if not self._agent_stop_clients:
             return
         # Wait for the registration, which would otherwise list this node as online again.
-        if self._view.is_current and not self._is_unmanaging:
-            self._is_unmanaging = True
+        if self._view.is_current and not self._is_stop_proposed:
+            self._is_stop_proposed = True
             self._hand_over()
-            self._propose(NodeState.UNMANAGED, AGENT_STOP_USEC)
+            self._propose(NodeState.UNATTENDED, AGENT_STOP_USEC)
         if self._may_agent_stop():
             self._reply_all(self._agent_stop_clients)
 
@@ -388,10 +388,10 @@ class Departure:
         view = self._view
         if self._may_watchdog_fire():
             return False
-        if not self._is_unmanaging and view.are_units_read and not self._may_run_any():
+        if not self._is_stop_proposed and view.are_units_read and not self._may_run_any():
             return True  # it is not registered, and there is nothing to protect
         row = view.state.nodes.get(view.me)
-        if view.is_registered and (row is None or row.state is NodeState.UNMANAGED):
+        if view.is_registered and (row is None or row.state is NodeState.UNATTENDED):
             is_releasing = view.is_agent_ending and not self._proposals.is_idle
             is_releasing = is_releasing and (self._is_quorate() or not view.is_quorum_ending)
             self._linger_until = self._linger_until or Usec(view.now + LINGER_USEC)
@@ -415,7 +415,7 @@ class Departure:
             rows = (row for row in nodes.values() if row.state is not NodeState.LEFT)
             voters = tuple(row.name for row in rows if row.role is not RequestedRole.SATELLITE)
         states = [nodes[name].state for name in voters if name in nodes]
-        is_planned = NodeState.LEAVING in states or NodeState.UNMANAGED in states
+        is_planned = NodeState.LEAVING in states or NodeState.UNATTENDED in states
         return is_planned and states.count(NodeState.ONLINE) < majority(len(voters))
 
     def _peers_that_need_me(self) -> list[NodeRow]:

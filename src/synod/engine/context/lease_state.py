@@ -36,7 +36,7 @@ class LeaseInput(Enum):
     EXTENDED = auto()
     """The lease is below that age again: it was renewed, or the log has made it longer."""
     NOT_REQUIRED = auto()
-    """The log lists this node as left, unmanaged or leaving without a watchdog, or does not list it."""
+    """The log lists this node as left, unattended or leaving without a watchdog, or does not list it."""
     WATCHDOG_IN_USE = auto()
     """The watchdog is armed, or the log records that this node has a watchdog."""
     WATCHDOG_UNUSED = auto()

@@ -25,7 +25,7 @@ from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import UP_STATES
 
-_LIVE_STATES = (NodeState.ONLINE, NodeState.LEAVING, NodeState.UNMANAGED)
+_LIVE_STATES = (NodeState.ONLINE, NodeState.LEAVING, NodeState.UNATTENDED)
 
 
 @dataclass(slots=True)

@@ -84,7 +84,7 @@ def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
 
 
 def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
-    """Return a clause about a grant holder that is lost, unmanaged or leaving; otherwise "".
+    """Return a clause about a grant holder that is lost, unattended or leaving; otherwise "".
 
     ``action`` is the verb phrase in "the unit ... elsewhere once the node is fenced".
     """
@@ -98,7 +98,7 @@ def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
             ]
             trouble = f": {texts[-1]}" if texts else ""
             return f"which is lost; the unit {action} elsewhere once {node} is fenced{trouble}"
-        case NodeState.UNMANAGED:
+        case NodeState.UNATTENDED:
             return "whose agent was stopped; other nodes do not take over its units"
         case NodeState.LEAVING:
             return "which is shutting down or leaving the cluster"

@@ -24,7 +24,7 @@ from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import FollowStop
 from synod.engine.protocol.requests import HoldRequest
 from synod.model.stop_origin import OriginKind, StopOrigin
-from synod.model.unit_state import DRAIN, bound_of, mirror_of, subject_of
+from synod.model.unit_state import SHUTDOWN, bound_of, mirror_of, subject_of
 
 
 class StopCause(Enum):
@@ -129,7 +129,7 @@ class StopCauses:
         return unit in self._unnamed
 
     def recheck(self, unit: UnitName) -> None:
-        """Like read_origin(), but also read the unit of a pending target, and synod-drain.service.
+        """Like read_origin(), but also read the unit of a pending target, and synod-shutdown.service.
 
         A start may have followed the stop. And a shutdown cancels jobs as a user does, but the agent may be
         notified of it later.
@@ -137,13 +137,13 @@ class StopCauses:
         self.read_origin(unit)
         if subject_of(unit) != unit:
             self._view.jobs.invalidate(subject_of(unit))
-        self._view.jobs.invalidate(DRAIN)
+        self._view.jobs.invalidate(SHUTDOWN)
 
     def rechecked(self, unit: UnitName) -> StopCause | None:
         """Return None until PID 1 has answered recheck(), and then SHUTDOWN, LOCAL or USER."""
-        if any(map(self._view.jobs.is_stale, (unit, subject_of(unit), DRAIN))):
+        if any(map(self._view.jobs.is_stale, (unit, subject_of(unit), SHUTDOWN))):
             return None
-        if not self._view.observed(DRAIN).is_up:
+        if not self._view.observed(SHUTDOWN).is_up:
             return StopCause.SHUTDOWN
         return StopCause.LOCAL if unit in self._unnamed else StopCause.USER
 

@@ -313,7 +313,7 @@ class FailureDetector:
                 self._check_alive(name, row)
             elif row.state is NodeState.LOST and self._may_run_something(name, row):
                 self._prove(name, row)
-            elif row.state is NodeState.UNMANAGED and row.boot:
+            elif row.state is NodeState.UNATTENDED and row.boot:
                 self._fencing.poll_power(row)
 
     def _check_alive(self, name: NodeName, row: NodeRow) -> None:

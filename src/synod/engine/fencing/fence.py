@@ -150,7 +150,7 @@ class Fencing:
         self._manual: dict[NodeName, Callable[[NodeName, FenceDone], None]] = {}
         """The nodes that manual.py is fencing, each with the receiver of the results."""
         self._polls: dict[NodeName, _Attempt] = {}
-        """The queries of the power of unmanaged nodes."""
+        """The queries of the power of unattended nodes."""
         self.overtaken: dict[NodeName, Overtaken] = {}
         """The last such request for each node, unless it has failed."""
         self._count = 0
@@ -245,7 +245,7 @@ class Fencing:
         return f"'{order.fencer}', which runs the fence device, {problem}"
 
     def poll_power(self, row: NodeRow) -> None:
-        """Ask the devices of an unmanaged node in turn whether it is off, with RETRY_USEC before each."""
+        """Ask the devices of an unattended node in turn whether it is off, with RETRY_USEC before each."""
         view, name = self._view, row.name
         if view.state.is_paused or view.is_in_contact(name) or name in self._proposed:
             return

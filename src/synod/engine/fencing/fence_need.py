@@ -33,7 +33,7 @@ def is_back(view: NodeView, row: NodeRow) -> bool:
 def is_device_needed(view: NodeView, row: NodeRow) -> bool:
     """Whether a device's proof for a missing node would free something, or is always demanded."""
     state, name = view.state, row.name
-    if row.is_proved_off or row.state in (NodeState.UNMANAGED, NodeState.LEFT):
+    if row.is_proved_off or row.state in (NodeState.UNATTENDED, NodeState.LEFT):
         return False
     if row.state is NodeState.ONLINE and view.is_in_contact(name):
         return False  # an unresponsive node decides itself whether to yield (unresponsive.py)

@@ -33,7 +33,7 @@ from synod.model.rows import NodeRow
 from synod.model.state import ClusterState
 
 ACTIVE_STATES: Final = (NodeState.ONLINE, NodeState.LOST)
-"""A node that is leaving or unmanaged is not fenced, and does not fence its partner."""
+"""A node that is leaving or unattended is not fenced, and does not fence its partner."""
 
 
 def head_start(favoured: NodeRow, other: NodeRow) -> Usec:

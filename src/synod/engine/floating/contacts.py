@@ -141,7 +141,7 @@ class Contacts:
             if view.is_current and state in (NodeState.LOST, NodeState.FENCED):
                 return Usec(0)
             is_listed = any(node in view.row(unit).running_on for unit in units)
-            wait = AGENT_USEC if is_listed and state is NodeState.UNMANAGED else BOOT_USEC
+            wait = AGENT_USEC if is_listed and state is NodeState.UNATTENDED else BOOT_USEC
         elif last is None or last.claim is Claim.NONE:
             return Usec(0)
         elif last.claim is Claim.RELEASING:

@@ -355,7 +355,7 @@ class Left:
 class LogClosed:
     """The log has ended with the entry at ``index``: continue with a new log that begins with ``state``.
 
-    This is part of ``synodctl log migrate``. All nodes emit an equivalent effect.
+    This is part of ``synodctl cluster-log migrate``. All nodes emit an equivalent effect.
     """
 
     successor: str

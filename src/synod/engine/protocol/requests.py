@@ -104,11 +104,11 @@ class PassReload:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaveForShutdown:
-    """From the stop of synod-drain: this node is about to power off or reboot."""
+    """From the stop of synod-shutdown: this node is about to power off or reboot."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Unmanage:
+class StopAgent:
     """synod.service is stopping. The units keep running, unless the machine is shutting down."""
 
     is_final: bool = False
@@ -353,7 +353,7 @@ class Commit:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveLog:
-    """``synodctl log migrate``: continue with the log backend ``successor``.
+    """``synodctl cluster-log migrate``: continue with the log backend ``successor``.
 
     The caller has checked that every node is ready for the change.
     """
@@ -401,7 +401,7 @@ Request = (
     | HealthCheckFailed
     | MountBusy
     | LeaveForShutdown
-    | Unmanage
+    | StopAgent
     | InitRequest
     | KeepToken
     | DropToken

@@ -2,7 +2,7 @@
 """``systemctl stop synod`` on a node that runs units of an expiring ticket (docs/safety.md, 3.15).
 
 Nothing will renew their ticket leases, and no entry in this cluster's log makes another site wait. So these
-units stop before the agent commits ``unmanaged``. Their grants are released after that entry. Meanwhile
+units stop before the agent commits ``unattended``. Their grants are released after that entry. Meanwhile
 the node declines the tickets (ticket_leases.py), which tells departing voters that it needs renewals.
 
 Floating units move to another node first, if there is one, because the others could not tell whether they
@@ -46,7 +46,7 @@ class AgentStop:
         view = self._view
         has_expiry = view.ticket_deadlines or any(one.expiry_usec for one in view.state.tickets.values())
         if not (is_final and (has_expiry or view.claimed)) or view.is_shutting_down:
-            self._departure.unmanage(client)
+            self._departure.stop_agent(client)
             return
         view.set_agent_ending()
         self._stopped += view.ticket_deadlines
@@ -62,7 +62,7 @@ class AgentStop:
                 continue
             del self._clients[client]
             if not view.ticket_deadlines:
-                self._departure.unmanage(client)
+                self._departure.stop_agent(client)
                 continue
             text = f"{', '.join(view.ticket_deadlines)} did not stop: the watchdog will reset this node"
             view.outbox.put(Reply(client=client, status=ExitStatus.FAILURE, text=text))
@@ -73,9 +73,9 @@ class AgentStop:
         if not view.is_agent_ending or view.ticket_deadlines or self._is_handing_over():
             return
         while self._clients:
-            self._departure.unmanage(self._clients.popitem()[0])
+            self._departure.stop_agent(self._clients.popitem()[0])
         node = view.state.nodes.get(view.me)
-        if not view.is_registered or node is None or node.state is not NodeState.UNMANAGED:
+        if not view.is_registered or node is None or node.state is not NodeState.UNATTENDED:
             return
         while self._stopped:
             row = view.row(self._stopped.pop())

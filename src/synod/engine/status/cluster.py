@@ -336,7 +336,7 @@ def _retained_locks(node: Node) -> list[str]:
     table, texts = node.state.applications.locks, []
     for name in sorted(table.enforced) if node.log_core.quorate else ():
         row = node.state.nodes[name]
-        if row.state is NodeState.UNMANAGED or (row.state is NodeState.LOST and not row.ends_with_lease):
+        if row.state is NodeState.UNATTENDED or (row.state is NodeState.LOST and not row.ends_with_lease):
             locks = {claim.request.name for claim in table.claims_of(name).values() if claim.is_enforced}
             more = f" and {len(locks) - 1} more" if len(locks) > 1 else ""
             texts.append(

@@ -24,7 +24,7 @@ UNKNOWN: Final = "unknown"
 
 def describe_unit(node: Node, row: Row) -> UnitInfo:
     """Return the unit's object of ``list-units`` (synodctl(1), JSON OUTPUT)."""
-    conflict = adoption.conflict(row, node.state.nodes, node.state.specs)
+    surplus = adoption.surplus(row, node.state.nodes, node.state.specs)
     is_stuck = any(
         alarm.unit == row.unit and alarm.kind is AlarmKind.STOP_FAILED for _, alarm in node.state.alarms
     )
@@ -32,7 +32,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         states, result = _states(node, row), node.start_check.evaluate(row.unit)
         defects = _defects(node, row, states)
         stopped = _stopped_by_hand(node, row)
-        summary = conflict or stopped or _with_failures(_summary(row, result, states), row, states)
+        summary = surplus or stopped or _with_failures(_summary(row, result, states), row, states)
         refusals = _refusals(node, row, summary)
         dangers = [*disk_rules.dangers(node.state.rows, row, node.state.nodes), *_site_outages(node, row)]
         notes = [text for text in dict.fromkeys((*dangers, *refusals, *defects)) if text not in summary]
@@ -43,7 +43,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         has_failed = refusals or is_failed(row) or _failed_nodes(row, states)
         is_degraded = has_failed or defects or stopped or _last_seen_on(result, states)
         health: Health | None = Health.WARNING if is_degraded else Health.OK
-        health = Health.CRITICAL if is_down or conflict or is_stuck or dangers else health
+        health = Health.CRITICAL if is_down or surplus or is_stuck or dangers else health
     else:
         states, reason, health = _local_states(node, row), _reason_without_quorum(node, row), None
         if node.view.is_alone and (outage := _outage_while_alone(node, row, states)):
@@ -53,7 +53,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         "desired": row.desired.value if row.desired is not None else "stopped",
         "instances": [{"node": name, "state": states[name], "role": ""} for name in sorted(states)],
         "placed_on": sorted(node.readiness.holders(row.unit) if row.is_per_node else row.hosts()),
-        "conflict": bool(conflict),
+        "conflict": bool(surplus),
         "reason": reason,
         "failed": has_failures(row) or is_stuck or "failed" in states.values(),
         "health": UNKNOWN if health is None else health.word,
@@ -194,12 +194,12 @@ def _limits(node: Node, row: Row) -> list[str]:
 
 
 def _confirmations(node: Node, row: Row) -> list[str]:
-    """Name the way out for each grant on an unmanaged node, which may have lost its power unnoticed."""
+    """Name the way out for each grant on an unattended node, which may have lost its power unnoticed."""
     holders = (node.state.nodes[grant.node] for grant in row.grants.values())
     return [
         f"if {one.name} is powered off, run: synodctl confirm-off {one.name} --yes"
         for one in holders
-        if one.state is NodeState.UNMANAGED and not node.view.is_reachable(one.name)
+        if one.state is NodeState.UNATTENDED and not node.view.is_reachable(one.name)
     ]
 
 

@@ -317,7 +317,7 @@ class ExclusiveController:
 
     def _is_in_conflict(self, unit: UnitName) -> bool:
         state = self._view.state
-        return bool(adoption.conflict(self._view.row(unit), state.nodes, state.specs))
+        return bool(adoption.surplus(self._view.row(unit), state.nodes, state.specs))
 
     def _run(self, unit: UnitName, epoch: Epoch) -> ExclusiveRun:
         self._per_node.forget(unit)
@@ -467,7 +467,7 @@ class ExclusiveController:
             pass
         elif self._barriers.is_clear(unit) and not self._view.skips_stop_job(unit):
             # The previous branch excludes a shutdown. PID 1 then has its own stop jobs, which wait for
-            # synod-drain.service, and a job of the agent would wait for that service too.
+            # synod-shutdown.service, and a job of the agent would wait for that service too.
             self._request_stop_job(unit, run)
 
     def _may_cancel_start(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:

@@ -23,13 +23,13 @@ class SpecDrift:
         self._view = view
         self._proposals = proposals
         self._differing: dict[UnitName, tuple[str, object]] = {}
-        self._conflicts: dict[UnitName, str] = {}
+        self._surpluses: dict[UnitName, str] = {}
         self._errors: dict[UnitName, str] = {}
 
     def became_leader(self) -> None:
         """Check the pre-existing instances for conflicts, without repeating the alarms in the log."""
         alarms = self._view.state.alarms
-        self._conflicts = {known.unit: known.text for _, known in alarms if known.kind is AlarmKind.CONFLICT}
+        self._surpluses = {known.unit: known.text for _, known in alarms if known.kind is AlarmKind.SURPLUS}
         self._view.outbox.enqueue(unit for unit, row in self._view.state.rows.items() if row.found)
 
     def reconcile(self, unit: UnitName) -> None:
@@ -77,10 +77,10 @@ class SpecDrift:
 
     def _check_instance_count(self, row: Row) -> None:
         state = self._view.state
-        text = adoption.conflict(row, state.nodes, state.specs)
+        text = adoption.alarm_text(adoption.surplus(row, state.nodes, state.specs), state.level)
         if not text:
-            self._conflicts.pop(row.unit, None)
-        elif self._conflicts.get(row.unit) != shortened(text):
-            self._conflicts[row.unit] = shortened(text)
-            kind = AlarmKind.CONFLICT
+            self._surpluses.pop(row.unit, None)
+        elif self._surpluses.get(row.unit) != shortened(text):
+            self._surpluses[row.unit] = shortened(text)
+            kind = AlarmKind.SURPLUS
             alarm(self._view, self._proposals, MessageId.UNIT_CONFLICT, text, row.unit, kind=kind)

@@ -74,7 +74,7 @@ def entry_at(log: Path, moment: float, end: Index) -> Index:
     if following > before.last + 1:
         raise NoSuchObjectError(
             f"no time stamps show which entries existed at {show(moment)}; "
-            f"specify an entry from {before.last} to {following - 1}, see: synodctl log dump"
+            f"specify an entry from {before.last} to {following - 1}, see: synodctl cluster-log dump"
         )
     return Index(following - 1)
 

@@ -45,7 +45,7 @@ _PROOFS: Final[dict[str, str]] = {
 }
 _DEPARTURES: Final = {
     NodeState.LOST: (EventKind.NODE_LOST, "is lost"),
-    NodeState.UNMANAGED: (EventKind.NODE_UNMANAGED, "has stopped its agent"),
+    NodeState.UNATTENDED: (EventKind.NODE_UNATTENDED, "has stopped its agent"),
     NodeState.LEAVING: (EventKind.NODE_LEAVING, "is shutting down or leaving the cluster"),
     NodeState.LEFT: (EventKind.NODE_LEFT, "is no longer a member"),
 }

@@ -16,7 +16,7 @@ class EventKind(StrEnum):
     NODE_JOINED = "node-joined"
     NODE_LOST = "node-lost"
     NODE_FENCED = "node-fenced"
-    NODE_UNMANAGED = "node-unmanaged"
+    NODE_UNATTENDED = "node-unmanaged"
     NODE_LEAVING = "node-leaving"
     NODE_LEFT = "node-left"
     UNIT_STARTED = "unit-started"

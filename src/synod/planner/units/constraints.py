@@ -308,7 +308,7 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
         if tried and all(one.is_first_start for one in row.fail_counts.values()):
             limit = f"; its start was tried on {tried}" if len(row.fail_counts) > 1 else ""
         return f"{unit} {verb} {where}: {row.failure.reason}{limit}{_abandoned(row)}"
-    too_many = adoption.conflict(row, state.nodes, state.specs)
+    too_many = adoption.surplus(row, state.nodes, state.specs)
     if too_many:
         return too_many
     if row.is_masked:

@@ -98,8 +98,8 @@ def _followers(state: ClusterState, unit: UnitName) -> Iterator[UnitName]:
 def _reasons_to_stay(state: ClusterState, coming: list[Row], node: NodeName | None) -> Iterator[str]:
     """Yield the reasons why these units, or their dependents, would not start again after a move."""
     for row in coming:
-        if conflict := adoption.conflict(row, state.nodes, state.specs):
-            yield conflict
+        if surplus := adoption.surplus(row, state.nodes, state.specs):
+            yield surplus
         if row.is_frozen and row.grants:
             yield f"'{row.unit}' could not start again after the move: it lacks a ticket"
         if lack := stranded(state, row.unit, is_requested=True):

@@ -409,8 +409,8 @@ class _Draft:
 
     def _place(self, row: Row, claimed: int) -> None:
         """Place the missing instances of a unit. Pre-existing instances count as running."""
-        if row.found and adoption.conflict(row, self._state.nodes, self._state.specs):
-            return  # during a conflict a node releases any new grant, and the next plan would grant it again
+        if row.found and adoption.surplus(row, self._state.nodes, self._state.specs):
+            return  # with a surplus a node releases any new grant, and the next plan would grant it again
         if self._state.applications.inhibitors.delay_of(row.unit) is not None:
             return
         most = adoption.limit(row, self._state.nodes, self._state.specs) or 0

@@ -32,7 +32,7 @@ Ways = tuple[Suggestion, ...]
 def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
     """Yield the obstacles that keep a unit from running on any node."""
     row = state.rows.get(unit)
-    if row is None or adoption.conflict(row, state.nodes, state.specs):
+    if row is None or adoption.surplus(row, state.nodes, state.specs):
         yield ()
     elif row.spec is None:
         reports = adoption.candidates(row, state.nodes)

@@ -9,7 +9,7 @@ from collections.abc import Container, Iterator
 from enum import StrEnum
 
 from synod.base.errors import NoSuchObjectError, RefusedError
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import NodeName, UnitName, state_word
 from synod.model.commands import Command, Desired, DrainNode, Fenced, NodeState, NoOp, Proof, SetDesired
 from synod.model.placement import Share
 from synod.model.rows import NodeRow, Row, barred
@@ -212,7 +212,9 @@ class _Prediction:
     def _why_unchanged(self, row: Row) -> str:
         for grant in row.grants.values():
             if grant.is_revoked or self._is_requested(row, Desired.STOPPED):
-                return f"it waits for {grant.node}, which is {self._state.nodes[grant.node].state}"
+                return (
+                    f"it waits for {grant.node}, which is {state_word(self._state.nodes[grant.node].state)}"
+                )
             if grant.node == self._drained:
                 return f"it stays on {grant.node}; see: synodctl why {row.unit}"
         is_missing = self._is_requested(row, Desired.STARTED) and not self._after[row.unit]

@@ -171,8 +171,8 @@ def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
     row = state.rows[unit]
     if row.spec is None or not row.reports:
         return "it is no longer annotated: running instances keep running, outside the cluster's control"
-    if conflict := adoption.conflict(row, state.nodes, state.specs):
-        return conflict
+    if surplus := adoption.surplus(row, state.nodes, state.specs):
+        return surplus
     if row.is_floating:
         return "it stays where it is" if row.running_on else "the nodes elect its node at its next start"
     if not row.spec.is_exclusive:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import NodeName, UnitName, state_word
 from synod.model.commands import (
     AdoptSpec,
     Command,
@@ -190,8 +190,8 @@ def give_up_ticket(state: ClusterState, ticket: str) -> Suggestion:
 
 
 def bring_back(node: NodeRow) -> Suggestion:
-    """Suggest bringing a node online. A lost or unmanaged node keeps its incarnation."""
-    is_there = node.state in (NodeState.LOST, NodeState.UNMANAGED)
+    """Suggest bringing a node online. A lost or unattended node keeps its incarnation."""
+    is_there = node.state in (NodeState.LOST, NodeState.UNATTENDED)
     boot = node.boot if is_there and node.boot else f"{node.boot}+"
     return Suggestion(
         text=f"{node.name} is {node.state_text}",
@@ -204,7 +204,7 @@ def bring_back(node: NodeRow) -> Suggestion:
 def prove_off(node: NodeRow, unit: UnitName) -> Suggestion:
     """Suggest proving that a node is off, so that its units may start elsewhere."""
     return Suggestion(
-        text=f"{node.name}, which is {node.state}, may still run {unit}",
+        text=f"{node.name}, which is {state_word(node.state)}, may still run {unit}",
         otherwise=f"{node.name} were confirmed to be off",
         effort=Effort.MACHINE,
         commands=lambda _: [

@@ -23,7 +23,7 @@ from synod.engine.protocol.requests import (
     LeaveForShutdown,
     PassReload,
     Request,
-    Unmanage,
+    StopAgent,
 )
 from synod.gossip import events as gossip
 from synod.log.protocol.effects import Ask, CancelRequests, Persist
@@ -389,7 +389,7 @@ class Agent:
     def stop(self, done: Callable[[], None], *, is_final: bool = False) -> None:
         """Request an orderly stop of the agent, which leaves the units running."""
         self._stop_client = self._enter(lambda _status, _text: done())
-        self.step(events.RequestReceived(client=self._stop_client, request=Unmanage(is_final=is_final)))
+        self.step(events.RequestReceived(client=self._stop_client, request=StopAgent(is_final=is_final)))
 
     # Effects
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.model.stop_origin import OriginKind, StopOrigin
-from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit, ocf_stop_of
+from synod.model.unit_state import DOWN_STATES, SHUTDOWN, LocalUnit, ocf_stop_of
 from synod.sim.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import (
     Job,
@@ -150,7 +150,7 @@ class ServiceManager:
 
     def boot(self, units: list[UnitName], listener: Listener) -> None:
         """Start the enabled units in a single transaction, and call ``listener`` after their last job."""
-        left = dict.fromkeys((DRAIN, *units), "start")
+        left = dict.fromkeys((SHUTDOWN, *units), "start")
 
         def done(unit: UnitName) -> None:
             left.pop(unit, None)

@@ -12,7 +12,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import DRAIN, bound_of, gate_of, hold_of, mirror_of, subject_of
+from synod.model.unit_state import SHUTDOWN, bound_of, gate_of, hold_of, mirror_of, subject_of
 
 LEASE: Final = "lease"
 GRANT: Final = "grant/"
@@ -125,7 +125,7 @@ def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = Fa
         requires=tuple(requires),
         wants=tuple(wants),
         after=(*after, *(name for name in earlier if name not in mirrored)),
-        before=(DRAIN, *spec.before),
+        before=(SHUTDOWN, *spec.before),
         needs=needs,
         passes_reload=passes_reload or bool(spec.propagates_reload_to),
     )
@@ -137,14 +137,14 @@ def part_of(unit: UnitName, owner: UnitName) -> UnitFile:
         unit=unit,
         part_of=(owner,),
         after=(gate_of(owner),),
-        before=(owner, hold_of(owner), DRAIN),
+        before=(owner, hold_of(owner), SHUTDOWN),
         needs=(GRANT + owner, LEASE),
     )
 
 
 def is_helper(unit: UnitName) -> bool:
     """Whether a unit only connects jobs to the agent. synod-address@ and synod-ocf@ are ordinary units."""
-    return unit == DRAIN or subject_of(unit) != unit
+    return unit == SHUTDOWN or subject_of(unit) != unit
 
 
 def of_synod(unit: UnitName) -> UnitFile | None:
@@ -166,14 +166,14 @@ def of_synod(unit: UnitName) -> UnitFile | None:
                 unit=unit,
                 part_of=(subject,),
                 after=(subject,),
-                before=(DRAIN,),
+                before=(SHUTDOWN,),
                 needs=(GRANT + subject,),
                 asks_at_stop="release",
                 timeout_usec=60 * USEC_PER_SEC,
             )
         case "synod-pending":
             return UnitFile(unit=unit, part_of=(subject,), outlives_shutdown=True)
-        case _ if unit == DRAIN:
+        case _ if unit == SHUTDOWN:
             return UnitFile(unit=unit, asks_at_stop="leave", timeout_usec=120 * USEC_PER_SEC)
     return None
 

@@ -295,7 +295,7 @@ def power_loss_of_a_provider() -> None:
     world.run(30 * SEC)
 
 
-def confirmed_power_loss_of_an_unmanaged_provider() -> None:
+def confirmed_power_loss_of_an_unattended_provider() -> None:
     world = web_on_b_and_db_on_a("binds_to")
     systemctl(world, "c", "start", "web")
     world["a"].stop_agent()

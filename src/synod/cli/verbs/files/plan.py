@@ -73,9 +73,9 @@ class Proposal:
             ]
             if spec.instances is not None and len(on) > spec.instances:
                 yield (
-                    f"{edit.unit} already runs on {first_names(on, ', ')}, which is a conflict with "
-                    f"Instances={spec.instances}. Choose the copies that end, and on their nodes run: "
-                    f"systemctl stop {edit.unit}"
+                    f"{edit.unit} already runs on {first_names(on, ', ')}, which is more than "
+                    f"Instances={spec.instances} allows. Choose the copies that end, and on their nodes "
+                    f"run: systemctl stop {edit.unit}"
                 )
 
     @property

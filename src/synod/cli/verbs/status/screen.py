@@ -18,6 +18,7 @@ from synod.api.replies import InhibitorInfo, MemberStatus, NodeInfo, Status, Uni
 from synod.api.wire import Reply
 from synod.base.errors import NotConfiguredError, NotQuorateError
 from synod.base.exits import ExitStatus
+from synod.base.ids import state_word
 from synod.cli.common.names import Unit
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import Output
@@ -209,7 +210,7 @@ def _print_some_nodes(output: Output, nodes: list[NodeInfo], me: str) -> None:
     output.line("")
     print_nodes(output, shown, "")
     if states := Counter(row["state"] for row in nodes if row not in shown):
-        counts = ", ".join(f"{count} {state}" for state, count in states.most_common())
+        counts = ", ".join(f"{count} {state_word(state)}" for state, count in states.most_common())
         output.line(f"... and {states.total()} more ({counts}); see: synodctl list-nodes")
 
 
