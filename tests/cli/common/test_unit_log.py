@@ -4,6 +4,7 @@
 import pytest
 
 from synod.api.client import BadReplyError
+from synod.cli.common import unit_log
 from synod.cli.common.unit_log import Entry, last_failure
 
 
@@ -40,6 +41,22 @@ def test_neither_refused_starts_nor_other_runs_displace_the_cause() -> None:
         "exited",
         "failed",
     ]
+
+
+def test_a_failed_job_is_not_explained_by_an_older_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+    entries = journal(
+        own("1", "an old error"),
+        manager("1", "failed", UNIT_RESULT="exit-code"),
+        own("2", "the error"),
+        manager("2", "failed", UNIT_RESULT="exit-code"),
+    )
+    answers = iter([entries[:2], entries])
+    details = {"unit": "app.service", "failures": {"a": 1}, "instances": [], "failure": None}
+    monkeypatch.setattr(unit_log, "query", lambda *_: details)
+    monkeypatch.setattr(unit_log, "read_unit_log", lambda *_: next(answers))
+    lines: list[str] = []
+    unit_log.print_new_causes("app.service", lines.append, entries[2].usec)
+    assert lines[2:] == [one.line for one in entries[2:]]
 
 
 def test_without_a_result_the_last_lines_are_the_cause() -> None:

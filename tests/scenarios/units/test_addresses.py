@@ -346,6 +346,14 @@ def test_a_plan_shows_that_an_address_starts_or_stops(tmp_path: Path, keys: str)
         assert {one.unit: one.action for one in outcomes if one.action != "nothing"} == {u(V4): action}
 
 
+@pytest.mark.parametrize("keys", SINGLE.values(), ids=SINGLE)
+def test_a_plan_shows_the_start_of_an_address_with_a_first_annotation(tmp_path: Path, keys: str) -> None:
+    later = running(tmp_path, web=f"Instances=all\n{keys}\n{LINE}")
+    before = decode_state(encode_state(state(cluster())))
+    outcomes = roll_out(before, later["a"].specs, NodeName("a"), [u("web")])
+    assert {one.unit: one.action for one in outcomes if one.action != "nothing"} == {u(V4): "start"}
+
+
 def test_a_plan_does_not_say_that_a_checked_unit_or_its_address_would_not_run(tmp_path: Path) -> None:
     world = running(tmp_path, web="")
     before = decode_state(encode_state(state(world)))

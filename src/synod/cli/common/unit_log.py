@@ -142,6 +142,32 @@ def print_causes(unit: str, write: Callable[[str], None], details: UnitDetails |
     ``details`` is the reply to ``show``, if the caller has it. This raises no SynodError, because it only
     adds to another answer.
     """
+    for line in _causes(unit, details).lines:
+        write(line)
+
+
+def print_new_causes(unit: str, write: Callable[[str], None], since_usec: int) -> None:
+    """Write why a job has failed that was requested at ``since_usec``, in microseconds since 1970.
+
+    Its result can arrive before the unit's failure is recorded, so an older failure is written only after a
+    wait. A node's clock that is behind costs no more than that wait.
+    """
+    deadline = time.monotonic() + FAILURE_WAIT_SEC
+    while (found := _causes(unit)).latest_usec < since_usec and time.monotonic() < deadline:
+        time.sleep(POLL_SEC)
+    for line in found.lines:
+        write(line)
+
+
+@dataclass(slots=True)
+class _Causes:
+    lines: list[str]
+    latest_usec: int = 0
+    """The time of the last entry among the lines."""
+
+
+def _causes(unit: str, details: UnitDetails | None = None) -> _Causes:
+    found = _Causes([])
     with suppress(SynodError):
         details = details or query(methods.SHOW, UnitParams(unit=unit), CAUSE_USEC)
         failures = _failures(details)
@@ -151,28 +177,17 @@ def print_causes(unit: str, write: Callable[[str], None], details: UnitDetails |
         for failed, node in failures[:CAUSES_MAX]:
             params = UnitLogParams(node=node, unit=failed, lines=SEARCHED_LINES)
             try:
-                entries = read_unit_log(Session(timeout_usec=CAUSE_USEC), params)
-                entries = last_failure(without_placements(entries))
-                lines = [f"Last failure of {failed} on {node}:", *(one.line for one in entries)]
+                entries = without_placements(read_unit_log(Session(timeout_usec=CAUSE_USEC), params))
             except NotPermittedError:
-                write(f"To see the journal of the failure, run: sudo synodctl status {unit}")
-                return
+                found.lines.append(f"To see the journal of the failure, run: sudo synodctl status {unit}")
+                break
             except SynodError as error:
-                lines = [f"Cannot read the journal of {failed} on {node}: {error}."]
-            for line in ("", *lines):
-                write(line)
-
-
-def print_new_causes(unit: str, write: Callable[[str], None]) -> None:
-    """Write why a job has just failed. Its result can arrive before the unit's failure is recorded."""
-    lines: list[str] = []
-    deadline = time.monotonic() + FAILURE_WAIT_SEC
-    print_causes(unit, lines.append)
-    while not lines and time.monotonic() < deadline:
-        time.sleep(POLL_SEC)
-        print_causes(unit, lines.append)
-    for line in lines:
-        write(line)
+                found.lines += ["", f"Cannot read the journal of {failed} on {node}: {error}."]
+            else:
+                cause = last_failure(entries)
+                found.lines += ["", f"Last failure of {failed} on {node}:", *(one.line for one in cause)]
+                found.latest_usec = max([found.latest_usec, *(one.usec for one in cause)])
+    return found
 
 
 def _failures(details: UnitDetails) -> list[tuple[str, str]]:

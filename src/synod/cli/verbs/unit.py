@@ -3,6 +3,7 @@
 
 import contextlib
 import os
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
@@ -184,7 +185,7 @@ def reload(session: Session, units: tuple[str, ...]) -> int:
 
 def change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT], *, waits: bool) -> int:
     """Send a request for each unit in turn, also after a failure; return the status of the first failure."""
-    status, failed = 0, []
+    status, failed, since_usec = 0, [], time.time_ns() // 1000
     for unit, params in {job["unit"]: job for job in jobs}.items():
         try:
             session.change(method, params, waits_for_units=waits)
@@ -196,7 +197,7 @@ def change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT]
     if failed:
         from synod.cli.common.unit_log import print_new_causes  # a success is faster without it
 
-        print_new_causes(failed[0], session.output.warning)
+        print_new_causes(failed[0], session.output.warning, since_usec)
     return status
 
 

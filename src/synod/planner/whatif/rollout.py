@@ -13,7 +13,16 @@ from enum import StrEnum
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.addresses import owner_of
-from synod.model.commands import Desired, NodeState, ReportSpecs, RequestedRole, SetDesired, SpecReport
+from synod.model.commands import (
+    Desired,
+    NodeState,
+    Observation,
+    Observe,
+    ReportSpecs,
+    RequestedRole,
+    SetDesired,
+    SpecReport,
+)
 from synod.model.node_checks import needs_check
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
@@ -63,6 +72,11 @@ def roll_out(
     for unit, spec in annotations.items():
         for report in _reports(state, unit, spec, here, is_running=unit in running):
             say(state, report)
+    # A node observes only annotated units, and the addresses of a unit start once it is seen to run.
+    for unit in running:
+        spec, row = annotations.get(unit), state.rows.get(unit)
+        if spec is not None and row is not None and row.is_per_node and here not in row.observed:
+            say(state, Observe(node=here, observations=(Observation(unit=unit, active=UP_STATES[0]),)))
     taken: list[Decision] = []
     settle(state, taken)
     found = {one.unit: one for one in _outcomes(taken, before, _homes(state))}
