@@ -41,8 +41,9 @@ def test_what_a_node_says_is_understood() -> None:
 
 
 def test_the_bytes_are_those_of_the_first_release() -> None:
+    """That release ignores further fields at the end."""
     request = [2, "i", "hush", "n", b"c", "", 7, "", 1, "embedded", 1]
-    assert NODE_CODEC.encode(REQUEST) == msgpack.packb(request)
+    assert NODE_CODEC.encode(REQUEST) == msgpack.packb([*request, ""])
     member = ["m", "::1", 7, "voter", "f"]
     reply = [3, b"c", b"a", b"hush", "voter", [member, member], 0, 0]
     assert MEMBER_CODEC.encode(REPLY) == msgpack.packb(reply)

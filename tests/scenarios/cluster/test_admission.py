@@ -61,7 +61,7 @@ def test_a_request_that_would_be_refused_writes_nothing(world: CheckedWorld, nod
 def test_a_node_must_not_bring_an_instance_too_many(running: str, role: str, is_refused: bool) -> None:
     world = cluster(on("db", "b"), on("pool", "b", instances=2), on("idle"), on("web", instances=None))
     for name in "db", "pool", "web":
-        synodctl(world, "a", StartUnits(unit=u(name)))
+        synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True))
     world.run(3 * SEC)
     assert synodctl(world, "a", replace(TOKEN, role=RequestedRole(role))).status == 0
     call = synodctl(world, "a", replace(ADMIT, is_trial=True, running=tuple(map(u, running.split()))))

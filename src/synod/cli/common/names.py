@@ -44,11 +44,10 @@ class VerbGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Return the verb's name, its command and its arguments. Raises click.UsageError."""
-        verbs = self.list_commands(ctx)
-        if args[0] not in verbs and not args[0].startswith("-") and not ctx.resilient_parsing:
+        if not (args[0].startswith("-") or ctx.resilient_parsing or self.get_command(ctx, args[0])):
             from synod.base.spelling import nearest  # a correct command starts faster without it
 
-            if meant := nearest(args[0], verbs):
+            if meant := nearest(args[0], self.list_commands(ctx)):
                 ctx.fail(f"No such command '{args[0][:80]}'; did you mean {meant}?")
         return super().resolve_command(ctx, args)
 
