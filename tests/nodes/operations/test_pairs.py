@@ -16,6 +16,7 @@ from harness.cluster import NODES, Cluster
 from harness.examples.document import following, read_blocks
 from harness.examples.pairs import EXAMPLES, PAIRS, PEER, PGSQL, PLAIN, Pair
 from harness.examples.writer import Writer, both_writable, writing
+from synod.base.errors import TimedOutError
 from tests.nodes.labs import needs
 
 pytestmark = [
@@ -73,7 +74,11 @@ class Run:
 
     def wait_standby(self, node: str) -> None:
         number, url = self.client.next_write().number, self.probes[node].url
-        self.shop.wait(lambda: number in self.client.stored(url), f"{node} replicates", poll=1)
+        try:
+            self.shop.wait(lambda: number in self.client.stored(url), f"{node} replicates", poll=1)
+        except TimedOutError as error:  # the retries push the first failure out of the diagnostics
+            error.add_note(self.shop.journal(node, "-u", self.pair.server)[:6000])
+            raise
         self.shop.wait(lambda: self.pair.can_take_over(self.shop, node), f"{node} can take over", poll=0.5)
 
     def wait_failed(self, node: str, advice: str) -> None:
@@ -139,6 +144,28 @@ def test_power_loss_and_return_of_the_primary(shop: Cluster, run: Run) -> None:
     run.wait_primary(run.standby)
     shop.repair()
     run.rejoin(run.primary)
+
+
+@ONLY_PLAIN
+def test_a_stale_pid_file_does_not_prevent_the_rewind(shop: Cluster, pair: Pair, run: Run) -> None:
+    """PostgreSQL 17 takes any process of its user for a server, if that has the PID from before the boot."""
+    other = f"""[Unit]
+Before={pair.server}
+[Service]
+User=postgres
+ExecStart=sleep infinity
+ExecStartPost=sed -i 1c${{MAINPID}} /var/lib/postgresql/17/main/postmaster.pid
+[Install]
+WantedBy=multi-user.target
+"""
+    shop.lab.write(run.primary, "/etc/systemd/system/other.service", other)
+    shop.ok(run.primary, "systemctl", "enable", "other.service")
+    shop.cut_power(run.primary)
+    run.wait_primary(run.standby)
+    shop.repair()
+    run.rejoin(run.primary)
+    assert shop.active("other") == [run.primary]
+    shop.ok(run.primary, "systemctl", "disable", "--now", "other.service")
 
 
 def test_partition_of_the_primary(shop: Cluster, run: Run) -> None:
