@@ -18,6 +18,7 @@ Invariant 5: a late instance (engine/units/late.py) causes no surplus. It counts
 Source: docs/safety.md, 7.1 and 7.2.
 """
 
+import dataclasses
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -45,7 +46,7 @@ UNHEARD: Final = "unknown"
 LATE_LEVEL: Final = 2
 """The feature level from which the log records the time of a first annotation, and who has missed it."""
 SURPLUS_LEVEL: Final = 2
-"""The feature level from which an alarm has the present words of surplus()."""
+"""The feature level from which end_surplus() applies, and an alarm has the present words of surplus()."""
 _SILENT: Final = (NodeState.LOST, NodeState.LEAVING, NodeState.UNATTENDED)
 
 
@@ -251,7 +252,7 @@ def surplus(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
     where = f"{row.unit} runs on {', '.join(copies)}"
     if row.found and len(copies) > most:
         what = f"surplus: {where}, Instances={most}: nothing is started or stopped until this is resolved"
-        # Do not suggest a node that holds a grant: a stop there would stop all instances.
+        # Do not suggest a node that holds a grant: below SURPLUS_LEVEL, a stop there stops all instances.
         left = most - len(row.counted)
         stop_survivors = f" all but {left} of" if left > 0 else ""
         return f"{what}; run 'systemctl stop {row.unit}' on{stop_survivors} {', '.join(sorted(row.found))}"
@@ -262,6 +263,18 @@ def surplus(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
         if obstacle:
             return f"surplus: {row.unit} runs on {node} and cannot be granted there: {obstacle}"
     return ""
+
+
+def end_surplus(row: Row, node: NodeName) -> bool:
+    """Revoke a node's grant if pre-existing instances exceed Instances=, and return whether that was done.
+
+    It is chance which of them has got the grant, so an administrator may stop any and keep the others.
+    """
+    grant, most = row.grant_on(node), row.spec.instances if row.spec is not None else None
+    if grant is None or most is None or not row.found or len(row.counted) + len(row.found) <= most:
+        return False
+    row.grants[grant.instance] = dataclasses.replace(grant, is_revoked=True)
+    return True
 
 
 def alarm_text(text: str, level: int) -> str:

@@ -21,7 +21,7 @@ from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_unit_name, state_word
 from synod.model import adoption, disk_rules, failback, members, parents
 from synod.model.addresses import OWNER_LEVEL, Addresses
-from synod.model.adoption import Annotations
+from synod.model.adoption import SURPLUS_LEVEL, Annotations, end_surplus
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
 from synod.model.applications import ApplicationCommand, Applications
 from synod.model.attributes import COPY_PREFIX, CURRENT, FENCE_PROOF, STALE, value_of
@@ -691,6 +691,13 @@ class ClusterState:
             return Change(refusal=f"a newer request for '{command.unit}' was committed first")
         if command.only_if_unneeded and is_needed(self.rows, self.edges, command.unit):
             return Change(refusal=f"'{command.unit}' is still needed")
+        # Only a stop job of PID 1 names a revision.
+        is_local_stop = command.desired is Desired.STOPPED and command.revision is not None
+        if is_local_stop and self.level >= SURPLUS_LEVEL and end_surplus(row, command.node):
+            return Change(units=(row.unit,))
+        return self._start_or_stop(row, command, index)
+
+    def _start_or_stop(self, row: Row, command: SetDesired, index: int) -> Change:
         transaction = self._transaction(index)
         if command.desired is Desired.STOPPED:
             transaction.request_stop(command.unit, is_canceled=command.is_canceled)

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Units that ran before they were annotated, and rogue instances that have no grant."""
 
+import pytest
+
 from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
@@ -77,7 +79,8 @@ def test_a_restriction_of_the_annotation_moves_nothing_that_runs() -> None:
     assert (where(world, "db"), runs(world, "db")) == ("b", 1)
 
 
-def test_more_copies_than_may_run_are_a_conflict() -> None:
+@pytest.mark.parametrize(("stopped", "kept"), ["ab", "ba"])
+def test_an_administrator_chooses_which_surplus_copy_ends(stopped: str, kept: str) -> None:
     world = cluster()
     start_plain(world, "ab")
     annotate(world, spec("db"))
@@ -85,11 +88,12 @@ def test_more_copies_than_may_run_are_a_conflict() -> None:
     (alarm,) = alarms(world, "db")
     assert alarm.startswith("surplus: db.service runs on a, b, Instances=1: nothing is started or stopped")
     assert "systemctl stop db.service" in alarm
-    assert alarm.endswith("on b")  # a came first and was granted: a stop there would be a stop of all
-    systemctl(world, "b", "stop", "db")
+    assert alarm.endswith("on b")  # a came first and was granted
+    systemctl(world, stopped, "stop", "db")
     world.run(5 * SEC)
-    assert (where(world, "db"), runs(world, "db")) == ("a", 2)
-    assert alarms(world, "db") == []
+    assert (where(world, "db"), runs(world, "db")) == (kept, 2)
+    assert (alarms(world, "db"), row(world, "db").fail_counts) == ([], {})
+    assert row(world, "db").staying_on == [kept]
 
 
 def test_a_copy_that_is_annotated_later_is_no_rogue() -> None:
