@@ -14,7 +14,8 @@ ADMITTED = {
     "list-nodes list-units list-dependencies list-sites list-tickets list-locks",
     Access.POLKIT: "start stop restart move reset-failed drain undrain set-attribute ticket "
     "start-together reload pause resume acknowledge",
-    Access.BUS: "snapshot wait-change public-state events inhibit acknowledge-fencing lock lock-holder",
+    Access.BUS: "snapshot wait-change public-state events inhibit acknowledge-fencing lock lock-holder "
+    "lock-holders",
     Access.GROUPS: "group-view group-commit",
 }
 """A deliberate copy, so that no method is opened by accident (docs/safety.md, 4.13)."""

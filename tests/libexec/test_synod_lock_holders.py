@@ -101,3 +101,23 @@ async def test_a_daemon_in_the_control_group_keeps_the_lock_until_it_is_killed(
         killer = await asyncio.create_subprocess_exec(ROOT / "libexec/synod-lock-holders", tmp_path)
         assert (await holder.stdout.read(), await closed.get(), await killer.wait()) == (b"", 1, 0)
     assert not group.exists()
+
+
+async def test_a_bound_lock_is_open_until_its_path_is_another_object(tmp_path: Path) -> None:
+    directory, path, other = (tmp_path / name for name in ("locks", "object", "other"))
+    for one in path, other:
+        one.touch()
+    granted, waiting = (
+        LocalLock(request=LockRequest(id=number, name="x", path=str(path)), inode=path.stat().st_ino)
+        for number in (1, 2)
+    )
+    files = LockFiles(directory)
+    descriptors = list(map(files.create, (granted, waiting)))
+    files.update(granted.granted(7))
+    for descriptor in descriptors:
+        os.close(descriptor)
+    successor = LockFiles(directory)
+    assert [lock.token for lock in successor.take_over()] == [7]
+    other.replace(path)
+    successor.forget_closed()
+    assert not successor.open

@@ -35,6 +35,7 @@ from tests.scenarios.helpers import (
 PLAIN = LockRequest(id=0, name="x")
 SHARED = LockRequest(id=0, name="x", is_shared=True)
 ADVISORY = LockRequest(id=0, name="x", is_advisory=True)
+BOUND = LockRequest(id=0, name="x", path="/sys/x")
 AT_ONCE = LockRequest(id=0, name="x", may_wait=False)
 
 
@@ -306,3 +307,16 @@ def test_a_worker_that_cannot_be_killed_keeps_the_lock_and_causes_an_alarm(world
     world.run(30 * SEC)
     assert (second.granted_at, world[node].boots) == (None, 1)
     assert sum(f"{node} keeps the revoked lock 'x'" in one.text for _, one in state(world).alarms) == 1
+
+
+def test_a_bound_lock_outlasts_a_short_outage_and_ends_only_with_a_reset(world: CheckedWorld) -> None:
+    holder, waiter = ask(world, "b", BOUND, reaction_usec=None, is_killable=False), ask(world, "c")
+    assert synodctl(world, "b", Leave(is_forced=False)).answer.endswith("first stop the units that use it")
+    cut_off(world, "b")
+    world.run(2800 * MSEC)  # past the stop age
+    world.network.heal_all()
+    world.run(10 * SEC)
+    assert (holder.lock.state, world["b"].boots, waiter.is_holding) == (LockState.HELD, 1, False)
+    cut_off(world, "b")
+    gets_it(world, waiter)
+    assert not holder.is_holding

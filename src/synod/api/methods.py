@@ -239,6 +239,7 @@ LOCK: Final = Method("lock", parameters.LockParams, None, Access.BUS, take_lock)
 """Its reply passes the descriptor of the lock."""
 LIST_LOCKS: Final = Method("list-locks", NoParams, list[replies.LockClaim], Access.ANYONE)
 LOCK_HOLDER: Final = Method("lock-holder", parameters.HolderParams, replies.LockClaim | None, Access.BUS)
+LOCK_HOLDERS: Final = Method("lock-holders", parameters.HoldersParams, replies.LockHolders, Access.BUS)
 
 # Groups
 

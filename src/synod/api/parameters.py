@@ -432,6 +432,7 @@ class LockParams(TypedDict):
     uid: KernelId
     pid: KernelId
     value: Text
+    path: NotRequired[Text]
     has_group: NotRequired[Flag]
     """Whether the process ``pid`` and its descendants hold the lock too. This is no field of the request."""
 
@@ -441,6 +442,13 @@ class HolderParams(TypedDict):
 
     name: Text
     token: Annotated[int, number("the token of a lock", range(1 << 64))]
+
+
+class HoldersParams(TypedDict):
+    """The beginning of the names of locks, and the fingerprint of the holders that the caller knows."""
+
+    prefix: Text
+    known: Text
 
 
 class InhibitorParams(TypedDict):

@@ -52,6 +52,7 @@ class NodeInfo(Tier):
     proved_off: bool | None
     """None if the answering node cannot know."""
     leader: bool
+    number: NotRequired[int]
     feature_level: int
     hardware_watchdog_usec: int | None
     """The timeout; None if the node has no such watchdog."""
@@ -739,6 +740,16 @@ class LockClaim(TypedDict):
     pid: int
     value: str
     node_state: str
+    path: NotRequired[str]
+    """Only for a bound lock."""
+
+
+class LockHolders(TypedDict):
+    """The reply to ``lock-holders``."""
+
+    fingerprint: str
+    """It differs between different lists of holders."""
+    holders: list[LockClaim]
 
 
 class GroupUpdate(TypedDict):

@@ -4,9 +4,9 @@
 from synod.client import errors
 from synod.client.asynchronous import Client
 from synod.client.blocking import BlockingClient
-from synod.client.cluster import Node, Status, Unit
+from synod.client.cluster import Identity, Node, Status, Unit
 from synod.client.groups import BlockingGroup, Group, Message
-from synod.client.locks import Leader, Lock
+from synod.client.locks import Holder, Leader, Lock
 from synod.client.recovery import BlockingInhibitor, Inhibitor
 from synod.model.events.records import Event, EventKind
 from synod.net.group_frames import Change, Member, Reason
@@ -17,6 +17,8 @@ __all__ = [
     "Client",
     "Event",
     "EventKind",
+    "Holder",
+    "Identity",
     "Inhibitor",
     "Leader",
     "Lock",

@@ -7,7 +7,17 @@ from typing import Any, Self
 
 from synod.base.errors import UsageError
 from synod.client import groups, locks, recovery
-from synod.client.cluster import Node, Status, Unit, list_nodes, list_units, read_status, run_job
+from synod.client.cluster import (
+    Identity,
+    Node,
+    Status,
+    Unit,
+    list_nodes,
+    list_units,
+    read_identity,
+    read_status,
+    run_job,
+)
 from synod.client.connection import CALL_SEC, ROOT, BusConnection
 from synod.model.events.records import NOW, Event
 
@@ -88,6 +98,27 @@ class Client:
             value=value,
         )
 
+    async def bind_lock(
+        self,
+        name: str,
+        path: str,
+        *,
+        is_shared: bool = False,
+        timeout_sec: float | None = None,
+        value: str = "",
+    ) -> int:
+        """Wait for a lock that is held for as long as ``path`` exists, and return its token. Needs root.
+
+        The errors are those of lock(), but not definite: the path may hold the lock nevertheless.
+        """
+        return await locks.acquire_bound(
+            self.call, name, path, is_shared=is_shared, timeout_sec=timeout_sec, value=value
+        )
+
+    def observe_holders(self, prefix: str) -> AsyncGenerator[list[locks.Holder], None]:
+        """Yield the holders of all locks whose names have a prefix, now and after changes; see observe()."""
+        return locks.observe_holders(self.connection, prefix)
+
     async def campaign(self, name: str, value: str, *, is_advisory: bool = False) -> locks.Lock:
         """Wait until this process leads an election. Observers get ``value``. Release the lock to resign."""
         return await self.lock(name, is_advisory=is_advisory, value=value)
@@ -111,6 +142,10 @@ class Client:
     async def nodes(self) -> dict[str, Node]:
         """Return the nodes by name. Raises NoAgentError or NotConfiguredError."""
         return await list_nodes(self.connection)
+
+    async def identity(self) -> Identity:
+        """Return this node's name, number and addresses. Raises NoAgentError or NotConfiguredError."""
+        return await read_identity(self.connection)
 
     async def start(self, unit: str) -> None:
         """Start a unit, named with its suffix, and wait until it is active.

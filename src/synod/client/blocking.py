@@ -3,14 +3,14 @@
 
 import asyncio
 import threading
-from collections.abc import Coroutine, Iterator
+from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextlib import closing, contextmanager
 from typing import Any, Self, TypeVar
 
 from synod.base.errors import UsageError
 from synod.client import locks, recovery
 from synod.client.asynchronous import Client
-from synod.client.cluster import Node, Status, Unit
+from synod.client.cluster import Identity, Node, Status, Unit
 from synod.client.connection import CALL_SEC, ROOT
 from synod.client.groups import BlockingGroup
 from synod.model.events.records import NOW, Event
@@ -108,13 +108,36 @@ class BlockingClient:
 
     def observe(self, name: str) -> Iterator[locks.Leader | None]:
         """See Client.observe()."""
-        leaders = self.client.observe(name)
+        return self._iterate(self.client.observe(name))
 
-        async def following() -> locks.Leader | None:
-            return await anext(leaders)
+    def bind_lock(
+        self,
+        name: str,
+        path: str,
+        *,
+        is_shared: bool = False,
+        timeout_sec: float | None = None,
+        value: str = "",
+    ) -> int:
+        """See Client.bind_lock()."""
+        return self.run(
+            self.client.bind_lock(name, path, is_shared=is_shared, timeout_sec=timeout_sec, value=value)
+        )
+
+    def observe_holders(self, prefix: str) -> Iterator[list[locks.Holder]]:
+        """See Client.observe_holders()."""
+        return self._iterate(self.client.observe_holders(prefix))
+
+    def _iterate(self, items: AsyncIterator[_ResultT]) -> Iterator[_ResultT]:
+        async def following() -> _ResultT:
+            return await anext(items)
 
         while True:
             yield self.run(following())
+
+    def identity(self) -> Identity:
+        """See Client.identity()."""
+        return self.run(self.client.identity())
 
     def status(self) -> Status:
         """See Client.status()."""

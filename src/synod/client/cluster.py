@@ -56,6 +56,27 @@ class Node:
     role: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Identity:
+    """This node, for a program that has a protocol of its own between the nodes."""
+
+    cluster: str
+    node: str
+    number: int
+    """Positive, and never that of another member, past or future. It is 0 while a node has version 0.1."""
+    addresses: tuple[str, ...]
+    """One for each link."""
+
+
+async def read_identity(connection: BusConnection) -> Identity:
+    """Return this node's identity. Raises NoAgentError or NotConfiguredError."""
+    status = await read_status(connection)
+    (path,) = await connection.call(MANAGER, "GetNode", "s", [status.node])
+    (found,) = await connection.call(PROPERTIES, "GetAll", "s", ["org.synod1.Node"], path=path)
+    addresses = tuple(address for address, _ in found["Links"])
+    return Identity(cluster=status.cluster, node=status.node, number=found["Number"], addresses=addresses)
+
+
 async def list_units(connection: BusConnection) -> dict[str, Unit]:
     """Return the units by name, sorted. Raises NoAgentError or NotConfiguredError."""
     (rows,) = await connection.call(MANAGER, "ListUnits")

@@ -75,6 +75,19 @@ class Leader:
     value: str
 
 
+@dataclass(frozen=True, slots=True)
+class Holder:
+    """A holder of a lock, shared or exclusive."""
+
+    name: str
+    node: str
+    token: int
+    uid: int
+    value: str
+    path: str
+    """Empty unless the lock is bound."""
+
+
 async def acquire(
     call: Callable[..., Awaitable[list[Any]]],
     name: str,
@@ -97,6 +110,22 @@ async def acquire_for_process(
     return await _acquire(
         call, ("RequestProcessLock", "sbb", name, is_shared, timeout_sec != 0), name, timeout_sec
     )
+
+
+async def acquire_bound(
+    call: Callable[..., Awaitable[list[Any]]],
+    name: str,
+    path: str,
+    *,
+    is_shared: bool,
+    timeout_sec: float | None,
+    value: str,
+) -> int:
+    """Implement Client.bind_lock()."""
+    check_timeout(timeout_sec)
+    request = "RequestBoundLock", "sbbss", name, is_shared, timeout_sec != 0, value, path
+    with await _acquire(call, request, name, timeout_sec) as lock:
+        return lock.token
 
 
 async def _acquire(
@@ -141,9 +170,9 @@ async def _readable(descriptor: int) -> None:
             loop.remove_reader(own)
 
 
-async def leader(connection: BusConnection, name: str, known: int = _NO_TOKEN) -> Leader | None:
-    """Implement Client.leader(). While the token is ``known``, wait some seconds for a change."""
-    found = Leader(*await connection.call(INTERFACE, "WaitForHolder", "st", (name, known)))
+async def leader(connection: BusConnection, name: str) -> Leader | None:
+    """Implement Client.leader()."""
+    found = Leader(*await connection.call(INTERFACE, "WaitForHolder", "st", (name, _NO_TOKEN)))
     return found if found.token else None
 
 
@@ -151,13 +180,28 @@ async def observe(connection: BusConnection, name: str) -> AsyncGenerator[Leader
     """Implement Client.observe()."""
     known = _NO_TOKEN
     while True:
+        found = Leader(*await _ask_patiently(connection, "WaitForHolder", "st", name, known))
+        before, known = known, found.token
+        if known != before:
+            yield found if found.token else None
+
+
+async def observe_holders(connection: BusConnection, prefix: str) -> AsyncGenerator[list[Holder], None]:
+    """Implement Client.observe_holders()."""
+    known = ""
+    while True:
+        fingerprint, rows = await _ask_patiently(connection, "WaitForHolders", "ss", prefix, known)
+        before, known = known, fingerprint
+        if known != before:
+            yield [Holder(*row) for row in rows]
+
+
+async def _ask_patiently(connection: BusConnection, member: str, signature: str, *body: object) -> list[Any]:
+    """Repeat a query while the agent or the quorum is missing."""
+    while True:
         try:
-            found = await leader(connection, name, known)
+            return await connection.call(INTERFACE, member, signature, body)
         except (NoAgentError, NotQuorateError, IndefiniteError):
             if connection.transport.ended.done():
                 raise
-            await asyncio.sleep(RETRY_SEC)
-            continue
-        before, known = known, found.token if found else 0
-        if known != before:
-            yield found
+        await asyncio.sleep(RETRY_SEC)

@@ -9,6 +9,7 @@ Invariants:
 1. A program is told that it has an enforced lock only while the gate of an exclusive unit could open.
 2. From then until LockClosed, the node counts as running an exclusive unit (``view.may_run_exclusive``).
 3. A claim is released only after LockClosed. The host reports that when its control group is empty too.
+4. A bound lock is not revoked for the lease or a departure. It ends with its object, or with a reset.
 """
 
 from collections.abc import Callable
@@ -149,6 +150,8 @@ class Locks:
         must_stop = view.must_stop_exclusive and (view.is_current or self._forced_stops.kill_at is not None)
         if is_fenced or (view.is_current and self._token(lock) != lock.token):
             reason, grace = "the cluster has declared this node lost", 0
+        elif lock.is_bound:
+            return
         elif must_stop or (view.is_lease_expiring and not lock.is_enforced):
             reason = "this node cannot renew its lease"
         elif self._departure.ends_locks:
@@ -182,6 +185,10 @@ class Locks:
                 f"{request.pid}, or a descendant) cannot be killed; "
                 "reboot the node, or see there: journalctl -u synod-lock-holders.service"
             )
+            if lock.is_bound:
+                text = (
+                    f"{view.me} has lost the lock '{request.name}', but still has {request.path}; reset it"
+                )
             alarm(view, self._proposals, MessageId.LOCK_REVOKED, text)
 
     def _propose(self) -> None:

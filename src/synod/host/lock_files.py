@@ -4,6 +4,7 @@
 ``ID.lock`` is the file of the program's socket (held_sockets.py). ``ID.link`` is a symbolic link with the
 text that /proc/PID/fd shows for that socket. ``ID.json`` is the record. ``ID.group`` is a symbolic link to
 the lock's control group, if it has one (lock_groups.py). Such a lock is open until that group is empty too.
+A bound lock that was granted is open until its path is gone too.
 
 A record has a fixed size and is overwritten in place, so that a lock can be revoked while /run is full.
 libexec/synod-lock-holders reads these files too.
@@ -16,7 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from synod.base.errors import IndefiniteError
 from synod.host import lock_groups
@@ -28,6 +29,14 @@ from synod.model.locks import LockRequest
 
 RECORD_BYTES: Final = 4096
 """A page of tmpfs, and twice the longest record."""
+
+
+def _exists(lock: LocalLock) -> bool:
+    """Whether the object of a bound lock may still exist."""
+    try:
+        return Path(lock.request.path).stat().st_ino == lock.inode
+    except OSError as error:
+        return not isinstance(error, FileNotFoundError)
 
 
 class LockFiles:
@@ -53,8 +62,9 @@ class LockFiles:
                     self._groups[number] = self._group_link(number).readlink()
                 with suppress(FileNotFoundError):
                     self._watch(number)
-                if number in self._sockets and self._is_held(number):
-                    self.update(self._read(number))
+                lock = self._read(number)
+                if number in self._sockets and self._is_held(lock):
+                    self.update(lock)
                 else:
                     self._delete(number)
         return tuple(self.open.values())
@@ -99,14 +109,17 @@ class LockFiles:
 
     def forget_closed(self) -> None:
         """Report the descriptors that have been closed, without waiting for the next periodic check."""
-        for number in [number for number in self._sockets if not self._is_held(number)]:
+        for number in [number for number, lock in self.open.items() if not self._is_held(lock)]:
             self._forget(number)
         for number in self._groups.keys() - self._sockets.keys():
             self._remove_group(number)
 
-    def _is_held(self, number: int) -> bool:
-        """Return False only if the kernel says that no process has the socket or is in the control group."""
+    def _is_held(self, lock: LocalLock) -> bool:
+        """Return False only if the kernel says that the socket, the control group and the path are free."""
+        number = lock.request.id
         try:
+            if lock.is_bound and _exists(lock):
+                return True
             group = self._groups.get(number)
             return self._sockets[number].is_held() or (group is not None and holds_process(group))
         except IndefiniteError:
@@ -148,7 +161,10 @@ class LockFiles:
     def _save(self, lock: LocalLock, notice: str) -> None:
         descriptor = os.open(self._record(lock.request.id), os.O_WRONLY | os.O_CREAT, 0o600)
         with os.fdopen(descriptor, "wb") as file:
-            file.write(json.dumps(asdict(lock) | {"notice": notice}).encode().ljust(RECORD_BYTES))
+            values: dict[str, Any] = asdict(lock) | {"notice": notice}
+            if not lock.request.path:  # after a downgrade, the agent would revoke a lock with these fields
+                del values["inode"], values["request"]["path"]
+            file.write(json.dumps(values).encode().ljust(RECORD_BYTES))
 
     def _read(self, number: int) -> LocalLock:
         try:

@@ -64,11 +64,18 @@ class LocalLock:
     """When a REVOKED lock becomes OVERDUE at the latest, in microseconds on CLOCK_BOOTTIME."""
     notice: str = ""
     """The line that tells the program of this state; empty if there is none."""
+    inode: int = 0
+    """For a bound lock: the inode that its path had at the request. A later object there is another one."""
 
     @property
     def is_enforced(self) -> bool:
         """Whether a process may rely on this lock, so that it counts like a running exclusive unit."""
         return not self.request.is_advisory and self.state not in (LockState.WAITING, LockState.ENDED)
+
+    @property
+    def is_bound(self) -> bool:
+        """Whether the kernel holds the lock, so that neither a notice nor a kill can end it."""
+        return bool(self.request.path) and self.is_enforced
 
     def granted(self, token: int) -> "LocalLock":
         """Return a WAITING lock as held."""

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from synod.base.codec import SINCE
 from synod.base.ids import NodeName
 from synod.model.node_events import NodeEvent, Nodes
 
@@ -30,6 +31,11 @@ NAME_LENGTH_MAX: Final = 128
 VALUE_BYTES_MAX: Final = 256
 """Enough for a host name and a port."""
 
+BOUND_LEVEL: Final = 2
+"""The feature level from which a lock can be bound to a path."""
+
+_PATH: Final = re.compile(r"/(sys|dev)/[ -~]{1,250}")
+"""The agent polls the path, and these file systems never make it wait."""
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@/-]*")
 
 
@@ -49,12 +55,16 @@ class LockRequest:
     """The process that asked, for display only."""
     value: str = ""
     """A text for observers, such as the address of an elected leader."""
+    path: str = field(default="", metadata={SINCE: BOUND_LEVEL})
+    """For a *bound* lock: the kernel object that holds it, even without a process (docs/safety.md, 9.7)."""
 
     @property
     def problem(self) -> str:
         """Why the request is invalid, as one line; "" if it is valid."""
         if not self.value.isprintable() or len(self.value.encode()) > VALUE_BYTES_MAX:
             return f"the value of a lock must be printable text of at most {VALUE_BYTES_MAX} bytes"
+        if self.path and (self.is_advisory or not _PATH.fullmatch(self.path)):
+            return "only an enforced lock can be bound, and only to a path below /sys or /dev"
         return name_problem(self.name)
 
 

@@ -519,6 +519,8 @@ class NodeRow:
     """DelaySec= in this node's files, in microseconds, for each node of ``fences`` that has one."""
     ignores_disk: bool = field(default=False, metadata={SINCE: 2})
     """Whether this boot has confirmed a pause but not the resume, so that no disk can fence it."""
+    number: int = field(default=0, metadata={SINCE: 2})
+    """A positive number that no other member has had or will get; 0 below feature level 2."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
     """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 

@@ -79,6 +79,7 @@ _FACTS: Final = (
     "applications",
     "sites",
     "recorded_facts",
+    "last_number",
 )
 """The fields of the state other than its rows, nodes and alarms."""
 

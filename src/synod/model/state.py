@@ -133,6 +133,8 @@ from synod.model.unit_state import is_address
 
 FENCE_PROOF_LEVEL = 2
 """The feature level from which FenceProof= applies, and ReportDevices has the delays."""
+NUMBER_LEVEL = 2
+"""The feature level from which each member has a number."""
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 _MayMakeDue = SetTicket | MirrorTicket | Pause | ResetFailed
 """The commands that let a unit start without a start request."""
@@ -196,6 +198,8 @@ class ClusterState:
     edges: Edges = field(default_factory=Edges)
     recorded_facts: tuple[str, ...] = field(default=(), metadata={SINCE: 2})
     """The attributes that a program has set, or that have been current or stale on some node."""
+    last_number: int = field(default=0, metadata={SINCE: 2})
+    """The highest ``NodeRow.number`` that any member has had."""
 
     def apply(self, command: Command, index: int) -> Change:
         """Apply the entry at ``index``. A refused command changes nothing but ``applied``."""
@@ -223,9 +227,17 @@ class ClusterState:
                 row.unnamed_on = {}
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs, self.level)
-        if change.nodes and all(level > self.level for level in self._levels()):
-            self._raise_level(min(self._levels(), default=self.level))
+        if change.nodes:
+            self._follow_members()
         return change
+
+    def _follow_members(self) -> None:
+        """Raise the feature level if all members allow it, and number the members that have no number."""
+        if all(level > self.level for level in self._levels()):
+            self._raise_level(min(self._levels(), default=self.level))
+        for row in self.nodes.values() if self.level >= NUMBER_LEVEL else ():
+            if not row.number and not row.is_former:
+                self.last_number = row.number = self.last_number + 1
 
     def _with_addresses(self, command: Command, change: Change, index: int) -> Change:
         if change.refusal or self.level < OWNER_LEVEL:

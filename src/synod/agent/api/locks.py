@@ -3,23 +3,27 @@
 
 import asyncio
 import os
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from hashlib import sha256
+from pathlib import Path
 from typing import Any, Final
 
 from synod.agent.api.calls import PENDING, Call, Pending, serves
 from synod.agent.member.runtime import RunningMember
 from synod.api import methods
-from synod.api.parameters import HolderParams, LockParams, NoParams
-from synod.api.replies import LockClaim
-from synod.base.errors import NotQuorateError, SynodError, UsageError
+from synod.api.parameters import HolderParams, HoldersParams, LockParams, NoParams
+from synod.api.replies import LockClaim, LockHolders
+from synod.base.errors import NotPermittedError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.events import LockOpened
 from synod.host import lock_groups
 from synod.host.lock_files import LockFiles
 from synod.loop.clock import now
+from synod.model.levels import upgrade_hint
 from synod.model.local_locks import LocalLock
-from synod.model.locks import NODE_CLAIMS_MAX, Claim, LockRequest, limit_for, name_problem
+from synod.model.locks import BOUND_LEVEL, NODE_CLAIMS_MAX, Claim, LockRequest, limit_for, name_problem
 
 USER_LOCKS_MAX: Final = 64
 """The descriptors of a user other than root. The agent counts them, as they outlive the bus service."""
@@ -35,8 +39,8 @@ class LockService:
         self._member: RunningMember | None = None
         self._last_id = 0
         self._seen = (0, False)
-        self._observers: dict[asyncio.Event, tuple[str, int]] = {}
-        """The waiting calls of ``lock-holder``, each with its lock and the token that it knows."""
+        self._observers: dict[asyncio.Event, Callable[[], bool]] = {}
+        """The calls that wait for other holders, each with the test for that."""
 
     @serves(methods.LIST_LOCKS)
     async def list_locks(self, call: Call, _: NoParams) -> list[LockClaim]:
@@ -49,9 +53,17 @@ class LockService:
         """Return the exclusive holder when it is not the known one, or after WAIT_SEC."""
         if problem := name_problem(params["name"]):
             raise UsageError(problem)
-        member = call.member
-        holder = await self._next_holder(member, params["name"], params["token"])
-        return None if holder is None else _as_data(member, holder)
+        member, name = call.member, params["name"]
+        await self._wait(member, lambda: params["token"] != _token_of(_holder(member, name)))
+        return None if (holder := _holder(member, name)) is None else _as_data(member, holder)
+
+    @serves(methods.LOCK_HOLDERS)
+    async def lock_holders(self, call: Call, params: HoldersParams) -> LockHolders:
+        """Return the holders of the locks with a prefix once they differ, or after WAIT_SEC."""
+        member, prefix = call.member, params["prefix"]
+        await self._wait(member, lambda: params["known"] != _fingerprint(_holders(member, prefix)))
+        found = _holders(member, prefix)
+        return {"fingerprint": _fingerprint(found), "holders": [_as_data(member, one) for one in found]}
 
     @serves(methods.LOCK)
     async def lock(self, call: Call, params: LockParams) -> Pending[None]:
@@ -62,6 +74,8 @@ class LockService:
         if lock.request.problem:  # a request that the log would refuse must not reach the engine
             raise UsageError(lock.request.problem)
         client, _ = call.client, call.member  # raises an error unless this node is a member
+        if lock.request.path:
+            lock = replace(lock, inode=_inode_of(call.member, lock.request))
         self._files.forget_closed()  # a program may have released this lock just before it asked again
         uid, uids = lock.request.uid, [one.request.uid for one in self._files.open.values()]
         if uid and uids.count(uid) >= USER_LOCKS_MAX:
@@ -95,25 +109,37 @@ class LockService:
                 call.member.feed(LockOpened(lock=self._files.open[request.id]))
             call.client.answer_with_descriptor(descriptor)
 
-    async def _next_holder(self, member: RunningMember, name: str, token: int) -> Claim | None:
+    async def _wait(self, member: RunningMember, differs: Callable[[], bool]) -> None:
+        """Wait until ``differs`` holds, or for WAIT_SEC. Raises NotQuorateError if the state may be old."""
         if member is not self._member:
             self._member = member
             member.observe(lambda: self._wake(member))
-        if not _differs(member, name, token):
+        if not (member.node.view.is_registered and differs()):
             changed = asyncio.Event()
-            self._observers[changed] = name, token
+            self._observers[changed] = differs
             with suppress(TimeoutError):
                 await asyncio.wait_for(changed.wait(), WAIT_SEC)
             del self._observers[changed]
         if not member.node.view.is_registered or not member.node.log_core.quorate:
             raise NotQuorateError("no quorum: this node cannot know who holds the lock")
-        return _holder(member, name)
 
     def _wake(self, member: RunningMember) -> None:
         before, self._seen = self._seen, (member.node.state.applied, member.node.view.is_registered)
-        for changed, (name, token) in self._observers.items() if before != self._seen else ():
-            if _differs(member, name, token):
+        for changed, differs in self._observers.items() if before != self._seen else ():
+            if member.node.view.is_registered and differs():
                 changed.set()
+
+
+def _inode_of(member: RunningMember, request: LockRequest) -> int:
+    """Return the inode to which a request is bound. Raises SynodError if it cannot be bound."""
+    if request.uid:
+        raise NotPermittedError("only root may bind a lock to a path")
+    if hint := upgrade_hint(member.node.state, BOUND_LEVEL):
+        raise SynodError(f"a bound lock {hint}")
+    try:
+        return Path(request.path).stat().st_ino
+    except OSError as error:
+        raise UsageError(f"cannot bind the lock to '{request.path}': {error.strerror}") from None
 
 
 def _holder(member: RunningMember, name: str) -> Claim | None:
@@ -123,14 +149,23 @@ def _holder(member: RunningMember, name: str) -> Claim | None:
     return None if holder is None or holder.request.is_shared else holder
 
 
-def _differs(member: RunningMember, name: str, token: int) -> bool:
-    holder = _holder(member, name)
-    return member.node.view.is_registered and token != (holder.token if holder else 0)
+def _token_of(holder: Claim | None) -> int:
+    return holder.token if holder is not None else 0
+
+
+def _holders(member: RunningMember, prefix: str) -> list[Claim]:
+    queues = member.node.state.applications.locks.queues
+    names = sorted(name for name in queues if name.startswith(prefix))
+    return [claim for name in names for claim in queues[name].values() if claim.token]
+
+
+def _fingerprint(holders: list[Claim]) -> str:
+    return sha256(repr([(one.node, one.request.id, one.token) for one in holders]).encode()).hexdigest()
 
 
 def _as_data(member: RunningMember, claim: Claim) -> LockClaim:
     request = claim.request
-    return {
+    data: LockClaim = {
         "name": request.name,
         "node": claim.node,
         "shared": request.is_shared,
@@ -141,3 +176,6 @@ def _as_data(member: RunningMember, claim: Claim) -> LockClaim:
         "value": request.value,
         "node_state": member.node.state.nodes[claim.node].state.value,
     }
+    if request.path:
+        data["path"] = request.path
+    return data

@@ -174,6 +174,8 @@ class DegradedMode:
         for lock in files.take_over():
             if lock.state is LockState.WAITING:
                 files.update(lock.refused(LockRefusal.OTHER, reason))
+            elif lock.is_bound:
+                continue
             elif lock.state is LockState.HELD and (kill_at is not None or not lock.is_enforced):
                 files.update(lock.lost(reason, kill_at or 0))
 

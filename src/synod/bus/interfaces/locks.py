@@ -5,7 +5,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from synod.api import methods
-from synod.api.parameters import HolderParams, NoParams
+from synod.api.parameters import HolderParams, HoldersParams, NoParams
 from synod.base.errors import RefusedError, UsageError
 from synod.bus.callers import Call
 from synod.bus.changes import authorize
@@ -45,10 +45,24 @@ class Locks(Interface):
         request = LockRequest(id=0, name=name, is_shared=is_shared, may_wait=may_wait)
         return await self._request(call, request, {"has_group": True})
 
+    @method("s name, b shared, b wait, s value, s path", "h descriptor")
+    async def request_bound_lock(
+        self, call: Call, name: str, is_shared: bool, may_wait: bool, value: str, path: str
+    ) -> int:
+        """Like RequestLock, for an enforced lock that is held for as long as a kernel object exists."""
+        if not path:
+            raise UsageError("the path is empty; use RequestLock for a lock that is not bound")
+        request = LockRequest(
+            id=0, name=name, is_shared=is_shared, may_wait=may_wait, value=value, path=path
+        )
+        return await self._request(call, request, {})
+
     async def _request(self, call: Call, request: LockRequest, options: dict[str, bool]) -> int:
         if request.problem:
             raise UsageError(request.problem)
         given = asdict(request) | options | {"uid": call.uid, "pid": call.pid}
+        if not request.path:
+            del given["path"]  # during an upgrade, the agent may not know this parameter yet
         params = await authorize(self.service, call, methods.LOCK, given)
         with self._calls.held(call.uid):
             try:
@@ -73,3 +87,14 @@ class Locks(Interface):
         with self._calls.held(call.uid):
             row = await self.service.agent.ask(methods.LOCK_HOLDER, HolderParams(name=name, token=known))
         return (row["token"], row["node"], row["value"]) if row else (0, "", "")
+
+    @method("s prefix, s known", "s fingerprint, a(sstuss) holders")
+    async def wait_for_holders(self, call: Call, prefix: str, known: str) -> tuple[str, list[list[Any]]]:
+        """Return the holders of the locks with a prefix when they have changed, or after a timeout."""
+        params = HoldersParams(prefix=prefix, known=known)
+        with self._calls.held(call.uid):
+            reply = await self.service.agent.ask(methods.LOCK_HOLDERS, params)
+        return reply["fingerprint"], [
+            [row["name"], row["node"], row["token"], row["uid"], row["value"], row.get("path", "")]
+            for row in reply["holders"]
+        ]

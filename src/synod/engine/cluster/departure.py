@@ -552,6 +552,9 @@ class Departure:
                 "let them leave first, or join another node"
             )
         view, others = self._view, [name for name in self._voters() if name != self._view.me]
+        claims = view.state.applications.locks.claims_of(view.me).values()
+        if bound := next((claim.request for claim in claims if claim.request.path), None):
+            return f"{bound.path} holds the lock '{bound.name}'; first stop the units that use it"
         absent = [name for name in others if name not in view.connected]
         would_lose_quorum = absent and len(others) - len(absent) < majority(len(others))
         if would_lose_quorum and self._is_voter():

@@ -73,6 +73,7 @@ def _node(node: Node, row: NodeRow, links: LinkStatus) -> NodeInfo:
         "drained": row.is_drained,
         "proved_off": _is_proved_off(node, row),
         "leader": node.log_core.quorate and node.log_core.leader == row.name,
+        "number": row.number,
         "feature_level": row.level,
         "hardware_watchdog_usec": row.hardware_watchdog_usec or None,
         "attributes": dict(sorted(row.current_attributes.items())),

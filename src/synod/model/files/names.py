@@ -18,6 +18,7 @@ SITE_VARIABLES: Final = "site.env"
 _DROPIN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]{0,200}\.conf")
 _DAEMONS: Final = (
     "synod-bus.",
+    "synod-dlm.",
     "synod-fence-bus.",
     "synod-fence-disk.",
     "synod-fenced.",

@@ -17,6 +17,14 @@
    <arg name="wait" type="b" direction="in"/>
    <arg name="descriptor" type="h" direction="out"/>
   </method>
+  <method name="RequestBoundLock">
+   <arg name="name" type="s" direction="in"/>
+   <arg name="shared" type="b" direction="in"/>
+   <arg name="wait" type="b" direction="in"/>
+   <arg name="value" type="s" direction="in"/>
+   <arg name="path" type="s" direction="in"/>
+   <arg name="descriptor" type="h" direction="out"/>
+  </method>
   <method name="ListLocks">
    <arg name="claims" type="a(ssbbtuus)" direction="out"/>
   </method>
@@ -26,6 +34,12 @@
    <arg name="token" type="t" direction="out"/>
    <arg name="node" type="s" direction="out"/>
    <arg name="value" type="s" direction="out"/>
+  </method>
+  <method name="WaitForHolders">
+   <arg name="prefix" type="s" direction="in"/>
+   <arg name="known" type="s" direction="in"/>
+   <arg name="fingerprint" type="s" direction="out"/>
+   <arg name="holders" type="a(sstuss)" direction="out"/>
   </method>
  </interface>
 </node>

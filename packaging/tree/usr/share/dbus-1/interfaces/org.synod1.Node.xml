@@ -18,6 +18,7 @@
   <property name="Role" type="s" access="read"/>
   <property name="Links" type="a(ss)" access="read"/>
   <property name="Port" type="q" access="read"/>
+  <property name="Number" type="u" access="read"/>
   <property name="Parent" type="s" access="read"/>
   <property name="Attributes" type="a{ss}" access="read"/>
   <property name="Version" type="s" access="read"/>
