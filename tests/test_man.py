@@ -83,6 +83,7 @@ def test_all_pages_are_there() -> None:
         "synod-corosync.7.rst",
         "synod-dependency.7.rst",
         "synod-differences.7.rst",
+        "synod-dlm.8.rst",
         "synod-drbd.8.rst",
         "synod-event@.service.8.rst",
         "synod-events.7.rst",

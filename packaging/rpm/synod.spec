@@ -70,6 +70,15 @@ Summary:        Python modules and client library of Synod
 With the library synod.client, applications query a Synod cluster, take locks,
 receive events and join process groups. The other modules are internal.
 
+%package dlm
+Summary:        GFS2 and shared LVM on a Synod cluster
+Requires:       kmod
+Requires:       synod = %{version}-%{release}
+
+%description dlm
+This daemon tells the kernel's distributed lock manager the members of each
+lockspace, and manages the POSIX locks of GFS2. It replaces dlm_controld.
+
 %package lab
 Summary:        Disposable Synod clusters on one machine, for testing
 Requires:       apt
@@ -179,6 +188,16 @@ fi
 # The socket stays open, so that clients wait for the new daemon.
 %systemd_postun_with_restart synod-fenced.service synod-fence-bus.service
 
+%preun dlm
+if [ $1 -eq 0 ] && [ -e /run/synod-dlm/serving ] && [ -n "$(ls /sys/kernel/dlm 2>/dev/null)" ]; then
+    echo "synod-dlm: this node still has lockspaces; first stop its GFS2 mounts and shared volume groups" >&2
+    exit 1
+fi
+%systemd_preun synod-dlm.socket synod-dlm.service
+
+%postun dlm
+%systemd_postun_with_restart synod-dlm.service
+
 %preun -n python3-synod
 %keep_for_agent python3-synod
 
@@ -193,6 +212,8 @@ fi
 %{python3_sitelib}/synod/
 %{python3_sitelib}/synod-%{version}.dist-info/
 %exclude %{python3_sitelib}/synod/lab/
+
+%files dlm -f synod-dlm.files
 
 %files lab -f synod-lab.files
 %{python3_sitelib}/synod/lab/

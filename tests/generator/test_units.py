@@ -35,6 +35,8 @@ def test_the_set_is_complete():
         "synod-bound@.target",
         "synod-bus.service",
         "synod-disks.service",
+        "synod-dlm.service",
+        "synod-dlm.socket",
         "synod-event@.service",
         "synod-exporter.service",
         "synod-exporter.socket",

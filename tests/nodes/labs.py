@@ -15,6 +15,7 @@ from harness.builds import package_of
 from harness.cluster import FAST_LEASE_SEC, LEASE_FILE, NODES, Cluster, boot
 from harness.packages import (
     ACCESS,
+    GFS2,
     NETWORK_MANAGERS,
     PACEMAKER_AND_POSTGRESQL,
     SERVICES,
@@ -98,6 +99,7 @@ class Needs:
             "access": SERVICES if self.release == "trixie" else ACCESS,
             "services": SERVICES,
             "storage": STORAGE,
+            "gfs2": GFS2,
             "network": NETWORK_MANAGERS,
             "pacemaker": PACEMAKER_AND_POSTGRESQL,
         }[self.image]

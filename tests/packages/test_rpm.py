@@ -71,7 +71,7 @@ def test_both_packagings_have_the_same_files(rpms: dict[str, Path], debs: dict[s
         assert rpms[name].name.rsplit("-", 2)[1] == debs[name].name.split("_")[1]
 
 
-@pytest.mark.parametrize("name", ["synod", "synod-fence"])
+@pytest.mark.parametrize("name", ["synod", "synod-dlm", "synod-fence"])
 def test_an_upgrade_restarts_what_it_restarts_on_debian(
     rpms: dict[str, Path], debs: dict[str, Path], name: str
 ) -> None:

@@ -70,6 +70,8 @@ STORAGE: Final = (
     "xfsprogs",
 )
 """For nodes with their own kernel: file systems, block devices, and services that use them."""
+GFS2: Final = ("corosync", "dlm-controld", "gfs2-utils", "lvm2-lockd", "psmisc")
+"""For nodes with their own kernel. Disable the first two, unless they are the subject."""
 NETWORK_MANAGERS: Final = ("dhcpcd-base", "dnsmasq-base", "ifenslave", "ifupdown", "network-manager")
 """With systemd-networkd, which every image has, and a DHCP server."""
 

@@ -133,6 +133,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An exclusive nfs-server.service whose clients lose their locks when it moves.",
     ),
+    "shared-disk": (
+        Severity.ERROR,
+        "Several nodes would mount a file system for a single kernel from a disk that they share.",
+    ),
     "refuse-manual": (
         Severity.ERROR,
         "RefuseManualStart= or RefuseManualStop=: the agent's own jobs are refused.",

@@ -45,6 +45,7 @@ from synod.config.verify.ocf import resource, unsupported_agent
 from synod.config.verify.placement import placement
 from synod.config.verify.secrets import exposed_secrets
 from synod.config.verify.settings import pausable, provider, settings
+from synod.config.verify.shared_disks import shared_disk
 from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.tickets import missing_tickets
 from synod.config.verify.triggers import not_enabled, triggers
@@ -295,6 +296,7 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield from provider(view, unit)
         yield from not_enabled(view, unit)
         yield from lost_locks(view, annotation)
+        yield from shared_disk(view, unit)
     yield from local_dependencies(view, unit)
     yield from triggers(view, unit)
 

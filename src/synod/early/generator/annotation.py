@@ -143,6 +143,7 @@ class Annotation:
         self.assignments = assignments if self.is_visible else []
         """The settings of all files; none if the fragment cannot be seen."""
         self.has_defaults = boolean_setting(assignments, "Unit", "DefaultDependencies", default=True)
+        self.needs_dlm = self.storage.get("Type") == "gfs2" and bool(tree.fragment("synod-dlm.service"))
         self.accepts = boolean_setting(assignments, "Socket", "Accept", default=False)
         if unit.endswith(".target") and self.has_defaults:
             self.order_after_pulled_in()
@@ -234,6 +235,7 @@ class Annotation:
             "Wants=synod-hold@" + name + ".service",
             "Before=synod-shutdown.service",
             *self.late(),
+            *self.lock_manager(),
             *self.proof(self.conditions(name)),
         ]
         # After= would make PID 1 stop this unit first. Without it, the gate alone orders the starts.
@@ -306,6 +308,15 @@ class Annotation:
         if kind in NETWORK_TYPES or "_netdev" in self.storage.get("Options", "").split(","):
             lines += ["Wants=network-online.target", "After=network-online.target remote-fs-pre.target"]
         return lines
+
+    def lock_manager(self) -> list[str]:
+        """Return the lines for a GFS2. With Requires=, a restart of the daemon would unmount it."""
+        lines = [
+            "Upholds=synod-dlm.service",
+            "After=synod-dlm.service",
+            "AssertPathExists=/run/synod-dlm/serving",
+        ]
+        return lines if self.needs_dlm else []
 
     def is_stored_in(self, other: str) -> bool:
         """Return whether this mount, automount or swap lies in the file system of a mount or automount."""

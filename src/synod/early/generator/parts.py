@@ -168,7 +168,12 @@ class Parts:
             for owner in owners:
                 lines.append("After=synod-gate@" + owner + ".service")
                 lines.append("Before=synod-hold@" + owner + ".service")
-            lines += ["After=synod.target", "Before=synod-shutdown.service", *unit.late()]
+            lines += [
+                "After=synod.target",
+                "Before=synod-shutdown.service",
+                *unit.late(),
+                *unit.lock_manager(),
+            ]
             lines += unit.proof(list(conditions))
             if name.endswith(".service"):
                 services[name] = unit.service(next(iter(owners)), list(conditions))

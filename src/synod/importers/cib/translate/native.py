@@ -2,13 +2,13 @@
 """Translates IPaddr2 to synod-address@.service(8), and Filesystem to a mount unit.
 
 A resource gets such a unit only if the unit can express all of its parameters. Otherwise it keeps its agent.
-So does a clone, for which both agents have rules of their own.
+So does a clone, for which both agents have rules of their own, except for GFS2 and its daemons.
 """
 
 import ipaddress
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.config.secrets import is_secret
@@ -21,7 +21,19 @@ from synod.planner.core.facts import Kind
 INTERFACE: Final = "Environment=SYNOD_INTERFACE="
 _ADDRESS_AGENTS: Final = ("ocf:heartbeat:IPaddr2", "ocf:heartbeat:IPaddr")
 _MOUNT_KEYS: Final = {"device": "What", "directory": "Where", "fstype": "Type", "options": "Options"}
-_UNCHECKED: Final = ("ext3", "ext4", "xfs", "vfat", "nfs", "nfs4", "cifs", "glusterfs", "ceph", "tmpfs")
+_UNCHECKED: Final = (
+    "ext3",
+    "ext4",
+    "xfs",
+    "gfs2",
+    "vfat",
+    "nfs",
+    "nfs4",
+    "cifs",
+    "glusterfs",
+    "ceph",
+    "tmpfs",
+)
 """Common types that Filesystem mounts without fsck by default, as a mount unit does."""
 _DIRECTORY: Final = re.compile(r"(/\w[\w.-]*)+", re.ASCII)
 
@@ -37,10 +49,28 @@ class Native:
     difference: str = ""
 
 
+_DAEMONS: Final = {
+    # The daemon itself is not annotated, because it must be able to restart without a quorum.
+    "ocf:pacemaker:controld": Native(
+        unit="dlm.target",
+        lines=["[Unit]", "Upholds=synod-dlm.service", "After=synod-dlm.service"],
+        difference="install the package synod-dlm, and unmount on all nodes before you change over",
+    ),
+    "ocf:heartbeat:lvmlockd": Native(
+        unit="lvmlockd.service", lines=[], difference="set use_lvmlockd = 1 in lvm.conf(5) yourself"
+    ),
+}
+
+
 def find(loaded: Loaded, one: Configured) -> Native | None:
     """Return the unit that replaces the agent of a primitive, or None."""
     parameters = ocf.common_parameters(loaded, one)
-    if parameters is None or one.top.facts.kind is Kind.CLONE or ocf.EXTERNAL_SECRET in parameters.values():
+    if parameters is None or ocf.EXTERNAL_SECRET in parameters.values() or ocf.is_numbered(one):
+        return None
+    if (daemon := _DAEMONS.get(ocf.agent_name(one))) is not None:
+        dropped = f"; its parameters {', '.join(sorted(parameters))} are dropped" if parameters else ""
+        return replace(daemon, difference=daemon.difference + dropped)
+    if one.top.facts.kind is Kind.CLONE and parameters.get("fstype") != "gfs2":
         return None
     if any(each.first("instance_attributes") is not None for each in one.operations):
         return None  # such as OCF_CHECK_LEVEL

@@ -135,7 +135,8 @@ class Translation(Result):
                 continue
             lines = self.sections.get(unit, [])
             # A mount and its annotation share a file, so that no node has the mount without its gate.
-            name = unit if "[Mount]" in lines else f"{unit}.d/50-cib.conf"
+            is_whole = "[Mount]" in lines or (unit.endswith(".target") and "[Unit]" in lines)
+            name = unit if is_whole else f"{unit}.d/50-cib.conf"
             annotation = [f"{key}={' '.join(values)}" for key, values in sorted(keys.items())]
             files[f"etc/systemd/system/{name}"] = file_text([*lines, "[X-Synod]", *annotation])
         self.files = files | self.files

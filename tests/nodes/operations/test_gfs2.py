@@ -1,0 +1,122 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""examples/gfs2 works as written, and keeps its locks through restarts and failures."""
+
+import pytest
+
+from harness import gfs2
+from harness.cluster import NODES, Cluster
+from synod.lab.kernel import SHARED_DISKS
+from tests.nodes.labs import needs
+
+pytestmark = [pytest.mark.system, needs(image="gfs2", kernel=True, package="synod-dlm", in_order=True)]
+
+FILE = f"{gfs2.DIRECTORY}/file"
+LOCK = """import fcntl, sys, time
+with open(sys.argv[1], "a") as file:
+    getattr(fcntl, sys.argv[2])(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    time.sleep(float(sys.argv[3]))
+"""
+KINDS = ("flock", "lockf")
+
+
+@pytest.fixture(scope="module")
+def shared(module_lab: Cluster) -> Cluster:
+    gfs2.install(module_lab)
+    return module_lab
+
+
+def free(cluster: Cluster, node: str) -> list[str]:
+    """List the kinds of lock that a process on a node can take."""
+    tries = {kind: cluster.run(node, "python3", "-ISc", LOCK, FILE, kind, "0") for kind in KINDS}
+    assert all("BlockingIOError" in done.stderr for done in tries.values() if done.returncode), tries
+    return [kind for kind, done in tries.items() if not done.returncode]
+
+
+def hold(cluster: Cluster, node: str) -> None:
+    for kind in KINDS:
+        cluster.ok(
+            node,
+            "systemd-run",
+            "--collect",
+            f"--unit=hold-{kind}",
+            "python3",
+            "-ISc",
+            LOCK,
+            FILE,
+            kind,
+            "9e3",
+        )
+    cluster.wait(lambda: cluster.ok(node, "grep", "-c", "WRITE", "/proc/locks") >= "2", "it has both locks")
+    cluster.wait(lambda: not free(cluster, node), "they are in force")
+
+
+def recoveries(cluster: Cluster, node: str) -> int:
+    return cluster.ok(node, "dmesg").count("dlm_recover_members")
+
+
+def test_restarts_keep_the_locks_and_start_no_recovery(shared: Cluster) -> None:
+    hold(shared, "node1")
+    assert free(shared, "node2") == []
+    before = recoveries(shared, "node3")
+    assert before
+    for command in (
+        "restart synod-dlm.service",
+        "kill --signal=KILL synod-dlm.service",
+        "restart synod.service",
+        "restart synod-groups.service synod-bus.service",
+    ):
+        for node in "node1", "node2":
+            shared.ok(node, "systemctl", *command.split())
+        assert free(shared, "node2") == [], command
+    assert recoveries(shared, "node3") == before
+    shared.ok("node1", "systemctl", "stop", "synod-dlm.service")
+    assert free(shared, "node2") == []
+    assert shared.run("node1", "synodctl", "leave", "--yes").returncode == 12
+
+
+@pytest.mark.parametrize("fault", ["power", "partition"])
+def test_the_locks_and_the_data_of_a_lost_node_pass_on_when_it_is_off(shared: Cluster, fault: str) -> None:
+    if free(shared, "node2"):
+        hold(shared, "node1")
+    shared.ok("node1", "sh", "-c", f"echo {fault} >{FILE}.data && sync {FILE}.data")
+    with shared.isolated(["node1"]):
+        if fault == "power":
+            shared.cut_power("node1")
+        shared.wait(lambda: free(shared, "node2"), "a lock is free", poll=0.2)
+        assert not shared.lab.is_on("node1")
+    shared.wait(lambda: free(shared, "node3") == list(KINDS), "both are")
+    assert shared.ok("node2", "cat", f"{FILE}.data") == fault
+    shared.power_on()
+    gfs2.wait_mounted(shared)
+
+
+def test_a_shutdown_leaves_in_order(shared: Cluster) -> None:
+    shared.run("node2", "systemctl", "--no-block", "poweroff")
+    shared.wait(lambda: not shared.lab.is_on("node2"), "node2 is off", poll=1)
+    assert shared.states("node1")["node2"] == "off"
+    assert free(shared, "node1") == list(KINDS)
+    shared.power_on()
+    gfs2.wait_mounted(shared)
+    assert "Left the lockspace 'data'" in shared.ok("node2", "journalctl", "-b-1", "-u", "synod-dlm.service")
+
+
+@pytest.mark.parametrize(
+    ("table", "journals", "reason"),
+    [("other:spare", "2", "does not match"), ("shop:spare", "1", "there are only 1 journals")],
+)
+def test_a_wrong_file_system_is_refused(shared: Cluster, table: str, journals: str, reason: str) -> None:
+    disk = SHARED_DISKS[1]
+    shared.ok("node1", "mkfs.gfs2", "-O", "-t", table, "-j", journals, disk)
+    shared.run("node1", "mount", disk, "/mnt")
+    second = shared.run("node2", "sh", "-c", f"blockdev --flushbufs {disk}; mount {disk} /mnt")
+    shared.run("node1", "sh", "-c", "sleep 2; mountpoint -q /mnt && touch /mnt/unblocked; umount /mnt")
+    assert second.returncode
+    assert reason in shared.ok("node2", "dmesg")
+
+
+def test_the_file_system_is_intact_and_no_node_stays_under_its_lease(shared: Cluster) -> None:
+    gfs2.follow(shared, "Stop")
+    shared.wait(lambda: not any(shared.ok(node, "ls", "/sys/kernel/dlm") for node in NODES), "no lockspace")
+    shared.wait(lambda: not shared.armed(), "the watchdogs are disarmed")
+    gfs2.activate(shared, "node1")
+    shared.ok("node1", "fsck.gfs2", "-n", "/dev/shared/data")
