@@ -50,7 +50,7 @@ def test_a_node_that_is_fit() -> None:
         ({"role": RequestedRole.WITNESS}, "a witness runs no units"),
         ({"state": NodeState.LOST}, "the node is lost"),
         ({"state": NodeState.LEAVING}, "the node is leaving"),
-        ({"state": NodeState.UNATTENDED}, "the node is unmanaged"),
+        ({"state": NodeState.UNATTENDED}, "the node is unattended"),
         ({"is_drained": True}, "the node is drained"),
     ],
 )
