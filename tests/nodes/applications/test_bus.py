@@ -12,6 +12,7 @@ import pytest
 
 from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import Cluster
+from synod import __version__
 from synod.api.access import Access
 from synod.api.methods import METHODS
 from synod.model.snapshot import decode_state
@@ -95,7 +96,7 @@ def signals(apps: Cluster, node: str) -> Iterator[Callable[[str], str]]:
 @BOTH_BUSES
 def test_a_call_starts_the_service_without_privileges(apps: Cluster, node: str) -> None:
     apps.ok(node, "systemctl", "stop", "synod-bus.service")
-    assert apps.ok(node, *BOB, "busctl", "get-property", *MANAGER, "Version") == 's "0.1.0"'
+    assert apps.ok(node, *BOB, "busctl", "get-property", *MANAGER, "Version") == f's "{__version__}"'
     assert apps.ok(node, "ps", "-o", "user:20=", apps.property(node, "synod-bus", "MainPID")) == "synod-api"
     assert apps.ok(node, "stat", "-c", "%U %G %a", "/run/synod-api/agent.sock") == "root synod-api 660"
 
