@@ -137,6 +137,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.ERROR,
         "Several nodes would mount a file system for a single kernel from a disk that they share.",
     ),
+    "maybe-shared-disk": (
+        Severity.WARNING,
+        "The same for a disk that the nodes may share, such as that of a virtual machine.",
+    ),
     "refuse-manual": (
         Severity.ERROR,
         "RefuseManualStart= or RefuseManualStop=: the agent's own jobs are refused.",
