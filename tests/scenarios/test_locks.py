@@ -7,10 +7,12 @@ from dataclasses import replace
 import pytest
 
 from mutants import safety
+from simtest.checks.locks import LockChecker
 from simtest.core.violation import ViolationError
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.locks import BURST_ENTRIES, ENTRY_USEC
+from synod.engine.protocol.events import UnfencingChecked
 from synod.engine.protocol.requests import ConfirmOff, Leave, PauseAll
 from synod.engine.status.cluster import status
 from synod.model.commands import RequestedRole
@@ -314,9 +316,36 @@ def test_a_bound_lock_outlasts_a_short_outage_and_ends_only_with_a_reset(world: 
     assert synodctl(world, "b", Leave(is_forced=False)).answer.endswith("first stop the units that use it")
     cut_off(world, "b")
     world.run(2800 * MSEC)  # past the stop age
+    assert synodctl(world, "b", Leave(is_forced=True)).answer.endswith("first stop the units that use it")
     world.network.heal_all()
     world.run(10 * SEC)
     assert (holder.lock.state, world["b"].boots, waiter.is_holding) == (LockState.HELD, 1, False)
     cut_off(world, "b")
     gets_it(world, waiter)
     assert not holder.is_holding
+
+
+def test_a_node_that_returns_without_its_bound_lock_is_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LockChecker, "stepped", lambda *_: None)  # the administrator breaks its rule
+    world = cluster()
+    world.run(3 * SEC)
+    holder = ask(world, "b", BOUND, reaction_usec=None, is_killable=False)
+    assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+    world.run(SEC)
+    cut_off(world, "b")
+    world.run(20 * SEC)
+    assert synodctl(world, "a", ConfirmOff(node=NodeName("b"))).status == 0
+    assert holder.is_holding
+    world.network.heal_all()
+    world.run_until(lambda: not holder.is_holding, "b is reset", 20 * SEC)
+
+
+def test_an_enforced_lock_waits_until_the_shared_disks_have_admitted_the_node(world: CheckedWorld) -> None:
+    agent = world["b"].agent
+    assert agent is not None
+    agent.step(UnfencingChecked(is_pending=True))
+    client = ask(world, "b", BOUND)
+    world.run(5 * SEC)
+    assert not client.is_holding
+    agent.step(UnfencingChecked(is_pending=False))
+    gets_it(world, client, SEC)

@@ -282,7 +282,7 @@ class Components:
             view,
             self.proposals,
             self.lease,
-            self.watchdog.forced_stops,
+            self.watchdog,
             self.departure,
             lambda: log_core.quorate,
         )

@@ -10,6 +10,7 @@ Invariants:
 2. From then until LockClosed, the node counts as running an exclusive unit (``view.may_run_exclusive``).
 3. A claim is released only after LockClosed. The host reports that when its control group is empty too.
 4. A bound lock is not revoked for the lease or a departure. It ends with its object, or with a reset.
+5. A node that has a bound lock without its claim is reset, because no signal stops the kernel.
 """
 
 from collections.abc import Callable
@@ -20,13 +21,14 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.departure import LOCK_GRACE_USEC, Departure
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.forced_stop import REPEAT_USEC, ForcedStops
+from synod.engine.fencing.forced_stop import REPEAT_USEC
 from synod.engine.fencing.lease import Lease
+from synod.engine.fencing.watchdog import WatchdogControl
 from synod.engine.protocol.effects import KillLockHolders, UpdateLock
 from synod.engine.protocol.events import LockClosed, LockOpened
 from synod.model.commands import Change, NodeState
 from synod.model.local_locks import LocalLock, LockRefusal, LockState
-from synod.model.locks import REQUESTS_MAX, ChangeLocks
+from synod.model.locks import REQUESTS_MAX, ChangeLocks, LockRequest
 
 ENTRY_USEC: Final = Usec(10 * USEC_PER_MSEC)
 """The mean time between two entries of the whole cluster, at least. Each member has an equal share."""
@@ -44,18 +46,19 @@ class Locks:
         view: NodeView,
         proposals: Proposals,
         lease: Lease,
-        forced_stops: ForcedStops,
+        watchdog: WatchdogControl,
         departure: Departure,
         is_quorate: Callable[[], bool],
     ) -> None:
         self._view = view
         self._proposals = proposals
         self._lease = lease
-        self._forced_stops = forced_stops
+        self._watchdog = watchdog
+        self._forced_stops = watchdog.forced_stops
         self._departure = departure
         self._is_quorate = is_quorate
         self._locks: Final[dict[int, LocalLock]] = {}
-        self._enforced: Final[dict[int, None]] = {}
+        self._enforced: Final[dict[int, LockRequest]] = {}
         view.share_enforced_locks(self._enforced)
         self._delayed_at: Final[dict[int, Usec]] = {}
         """When this agent first had to delay each request that may not wait."""
@@ -88,6 +91,10 @@ class Locks:
                 self._reconcile_held(lock)
         self._kill_overdue()
         for lock in [lock for lock in self._locks.values() if lock.state is LockState.OVERDUE]:
+            if lock.is_bound:
+                self._watchdog.reset(
+                    f"it has lost the lock '{lock.request.name}', but has {lock.request.path}"
+                )
             self._report_survivors(lock)
         if view.is_current and not self._is_proposing and not view.state.successor:
             self._propose()
@@ -95,7 +102,7 @@ class Locks:
     def _put(self, lock: LocalLock) -> None:
         self._locks[lock.request.id] = lock
         if lock.is_enforced:
-            self._enforced[lock.request.id] = None
+            self._enforced[lock.request.id] = lock.request
 
     def _update(self, lock: LocalLock) -> None:
         self._put(lock)
@@ -114,7 +121,8 @@ class Locks:
 
     def _reconcile_waiting(self, lock: LocalLock) -> None:
         view, request = self._view, lock.request
-        is_covered = not view.is_lease_expiring if request.is_advisory else view.may_open_gates
+        may_enforce = view.may_open_gates and not view.awaits_unfencing
+        is_covered = not view.is_lease_expiring if request.is_advisory else may_enforce
         lacks_watchdog = view.is_watchdog_running is False and not view.may_withdraw_watchdog
         if view.is_shutting_down or view.is_leaving:
             self._update(lock.refused(LockRefusal.OTHER, self._departure_text))
@@ -148,7 +156,9 @@ class Locks:
         is_fenced = row is not None and row.state is NodeState.FENCED and row.boot == view.boot
         # As for units: a replay may lack the entry that let the previous agent disarm the watchdog.
         must_stop = view.must_stop_exclusive and (view.is_current or self._forced_stops.kill_at is not None)
-        if is_fenced or (view.is_current and self._token(lock) != lock.token):
+        # The loss of a bound lock costs a reset, so a state that may be old must not decide it.
+        is_certain = view.is_current and (not lock.is_bound or self._is_quorate())
+        if is_fenced or (is_certain and self._token(lock) != lock.token):
             reason, grace = "the cluster has declared this node lost", 0
         elif lock.is_bound:
             return

@@ -34,8 +34,8 @@ VALUE_BYTES_MAX: Final = 256
 BOUND_LEVEL: Final = 2
 """The feature level from which a lock can be bound to a path."""
 
-_PATH: Final = re.compile(r"/(sys|dev)/[ -~]{1,250}")
-"""The agent polls the path, and these file systems never make it wait."""
+_PATH: Final = re.compile(r"/sys/[ -~]{1,250}")
+"""The agent polls the path, and sysfs never makes it wait. /dev will not do: the agent has a private one."""
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@/-]*")
 
 
@@ -64,8 +64,14 @@ class LockRequest:
         if not self.value.isprintable() or len(self.value.encode()) > VALUE_BYTES_MAX:
             return f"the value of a lock must be printable text of at most {VALUE_BYTES_MAX} bytes"
         if self.path and (self.is_advisory or not _PATH.fullmatch(self.path)):
-            return "only an enforced lock can be bound, and only to a path below /sys or /dev"
+            return "only an enforced lock can be bound, and only to a path below /sys"
         return name_problem(self.name)
+
+
+def leave_obstacle(held: Iterable[LockRequest]) -> str:
+    """Return why a node with these locks cannot leave its cluster, even by force; else ""."""
+    bound = next((one for one in held if one.path), None)
+    return f"{bound.path} holds the lock '{bound.name}'; first stop the units that use it" if bound else ""
 
 
 def limit_for(uid: int, limit: int) -> int:

@@ -3,6 +3,7 @@
 
 import asyncio
 import os
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -10,8 +11,9 @@ import pytest
 
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
+from synod.base.errors import RefusedError
 from synod.base.ids import Epoch, UnitName
-from synod.base.usec import Usec
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.events import SpecsLoaded
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles, Grant
@@ -187,3 +189,24 @@ async def test_units_of_tickets_stop_without_the_nodes_watchdog(
     assert pid1.watchdog.ticket_deadline == (until if is_incomplete else None)
     assert (deadline_of(ALL) in files.saved_states()) is is_incomplete
     assert files.saved_states()[ALL] == SavedPerNodeRun(is_start_pending=True)
+
+
+async def test_a_bound_lock_prevents_a_leave_and_ends_with_a_reset(files: GateFiles, tmp_path: Path) -> None:
+    inode = (await asyncio.to_thread(tmp_path.stat)).st_ino
+    lock = LocalLock(request=LockRequest(id=1, name="x", path=str(tmp_path)), inode=inode)
+    descriptor = files.locks.create(lock)
+    files.locks.update(lock.granted(7))
+    os.close(descriptor)
+
+    class Unkillable(DeafPid1):
+        def kill_lock_holders(self) -> None:
+            pass
+
+    degraded_mode, pid1 = stand_by(files, tmp_path, None, Unkillable)
+    with pytest.raises(RefusedError, match="holds the lock 'x'"):
+        await asyncio.wait_for(degraded_mode.leave(), 10)
+    await degraded_mode.yield_lease()
+    assert not pid1.watchdog.deadline
+    with suppress(TimeoutError):
+        await asyncio.wait_for(degraded_mode.yield_lease(has_valid_grants=False), 0.1)
+    assert now() - 60 * USEC_PER_SEC < (pid1.watchdog.deadline or 0) <= now() + USEC_PER_SEC

@@ -67,7 +67,7 @@ class MembershipService:
             return call.submit(requests.Leave(is_forced=is_forced, is_trial=False))
         if not is_forced:
             raise NotConfiguredError(agent.degraded_mode.reason)
-        await agent.degraded_mode.clear()
+        await agent.degraded_mode.leave()
         self.leaving.add(call.client.number)
         agent.forget()
         return PENDING

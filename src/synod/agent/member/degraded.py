@@ -37,15 +37,17 @@ from synod.base.errors import (
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.departure import LOCK_GRACE_USEC
 from synod.engine.fencing.forced_stop import REPEAT_USEC
+from synod.engine.fencing.watchdog import RESET_USEC
 from synod.engine.protocol.events import Event, SpecsLoaded
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
 from synod.host.watchdog import WatchdogFiles
 from synod.loop.clock import now
 from synod.model.local_locks import LockRefusal, LockState
+from synod.model.locks import LockRequest, leave_obstacle
 from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, deadlines_in
 from synod.model.unit_state import deadline_of, is_mount, mount_users_of
 
@@ -105,6 +107,8 @@ class DegradedMode:
     async def yield_lease(self, *, has_valid_grants: bool = True) -> None:
         """Stop the exclusive units if the watchdog is armed for them, or their grants may be invalid."""
         try:
+            if not has_valid_grants and self._bound_locks():  # no signal stops the kernel
+                self._watchdog.set_deadline(sooner(self._watchdog.deadline, Usec(now() + RESET_USEC)))
             if self._watchdog.deadline is None and has_valid_grants:
                 self._revoke_locks(kill_at=None)
                 await self._yield_tickets()
@@ -113,6 +117,15 @@ class DegradedMode:
                 await self.clear()
         except SynodError as error:
             _logger.warning("An armed watchdog will reset this machine: %s", error)
+
+    async def leave(self) -> None:
+        """Like clear(), but raise RefusedError at once if a lock is bound."""
+        if reason := leave_obstacle(self._bound_locks()):
+            raise RefusedError(f"this node has not left the cluster: {reason}")
+        await self.clear()
+
+    def _bound_locks(self) -> list[LockRequest]:
+        return [lock.request for lock in self._gate_files.locks.take_over() if lock.is_bound]
 
     async def clear(self) -> None:
         """Stop all exclusive units, then disarm the watchdog.

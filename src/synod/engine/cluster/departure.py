@@ -35,6 +35,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Extend, Left, PowerOffMachine, Reply, ShowStatus
 from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, RequestedRole, SetNode
+from synod.model.locks import leave_obstacle
 from synod.model.rows import NodeRow
 from synod.model.state import Change
 from synod.model.tickets import is_ending_use
@@ -483,7 +484,8 @@ class Departure:
         A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
         if this node is not a member, NOT_QUORATE without a quorum, FAILURE if a unit cannot be stopped,
         TIMEOUT after LEAVE_USEC, REFUSED if no administrator or no quorum would remain, a unit is left
-        alone or the log refuses ``left``, and OUTCOME_UNKNOWN if the commit of ``left`` was not seen.
+        alone, a lock is bound or the log refuses ``left``, and OUTCOME_UNKNOWN if the commit of ``left`` was
+        not seen.
         """
         view = self._view
         is_first = not is_forced and self._state is DepartureState.STAYING
@@ -491,7 +493,7 @@ class Departure:
             self._reply(client, ExitStatus.NOT_QUORATE, NO_QUORUM_TEXT)
         elif not is_forced and not view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
-        elif is_first and (reason := self._leave_refusal()):
+        elif reason := leave_obstacle(view.enforced_locks.values()) or (is_first and self._leave_refusal()):
             self._reply(client, ExitStatus.REFUSED, f"this node has not left the cluster: {reason}")
         elif failure := self._failed_stop(is_forced=is_forced):
             self._reply(client, ExitStatus.FAILURE, failure)
@@ -552,9 +554,6 @@ class Departure:
                 "let them leave first, or join another node"
             )
         view, others = self._view, [name for name in self._voters() if name != self._view.me]
-        claims = view.state.applications.locks.claims_of(view.me).values()
-        if bound := next((claim.request for claim in claims if claim.request.path), None):
-            return f"{bound.path} holds the lock '{bound.name}'; first stop the units that use it"
         absent = [name for name in others if name not in view.connected]
         would_lose_quorum = absent and len(others) - len(absent) < majority(len(others))
         if would_lose_quorum and self._is_voter():

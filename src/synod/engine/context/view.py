@@ -22,6 +22,7 @@ from synod.engine.context.row_index import RowIndex, ValueT
 from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
 from synod.model.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
+from synod.model.locks import LockRequest
 from synod.model.rows import LEASED_SHUTDOWN_LEVEL, Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -115,7 +116,7 @@ class NodeView:
         self.relayed: Mapping[NodeName, NodeRoute] = {}
         self.grant_holders: Mapping[NodeName, int] = {}
         self.stop_failed: Mapping[UnitName, None] = {}
-        self.enforced_locks: Mapping[int, None] = {}
+        self.enforced_locks: Mapping[int, LockRequest] = {}
         self.overdue: Mapping[UnitName, None] = {}
         self.ticket_deadlines: Mapping[UnitName, object] = {}
         self.unleased: Mapping[UnitName, None] = {}
@@ -275,9 +276,9 @@ class NodeView:
 
     # Owned by engine/locks.py
 
-    def share_enforced_locks(self, ids: Mapping[int, None]) -> None:
+    def share_enforced_locks(self, requests: Mapping[int, LockRequest]) -> None:
         """Publish the enforced locks that local programs were given, and have not closed."""
-        self.enforced_locks = ids
+        self.enforced_locks = requests
 
     # Owned by cluster/departure.py
 

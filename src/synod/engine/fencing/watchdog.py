@@ -25,6 +25,7 @@ Invariants:
    So does a node that shuts down with a failed stop (cluster/departure.py).
 4. A fenced node returns as a new incarnation, and only after it has observed that no exclusive unit of the
    old incarnation is running.
+5. A reset that was ordered (``reset()``) is neither delayed nor canceled.
 """
 
 from collections.abc import Iterator
@@ -32,7 +33,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
-from synod.base.usec import Usec
+from synod.base.usec import USEC_PER_SEC, Usec, sooner
 from synod.engine.context.lease_state import LEASE_TRANSITIONS, LeaseInput, LeaseState
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.forced_stop import ForcedStops
@@ -44,6 +45,8 @@ from synod.model.commands import NodeState
 
 LEASED_STATES: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
 """The states in which a node needs a lease. A shutdown needs one while it uses the watchdog."""
+RESET_USEC: Final = Usec(USEC_PER_SEC)
+"""How long after its order a reset comes at the latest. The reason must reach the journal first."""
 
 
 class ExclusiveUnits(Protocol):
@@ -75,12 +78,20 @@ class WatchdogControl:
         self.forced_stops: Final = ForcedStops(view, lease, units.granted, lambda: self._until)
         self._has_lease_file: bool | None = None
         """None until the first reconcile(): an earlier agent may have left the file behind."""
-        self._was_fresh = False
+        self._was_fresh = self._is_resetting = False
 
     @property
     def may_fire(self) -> bool:
         """Whether the watchdog is armed."""
         return self._until is not None
+
+    def reset(self, reason: str) -> None:
+        """Reset this machine, whatever its lease, and even if the watchdog is not required."""
+        if not self._is_resetting:
+            text = f"The watchdog resets this node: {reason}."
+            self._view.outbox.report(MessageId.LOCK_REVOKED, PRIORITY_ERROR, text)
+            self._set_deadline(sooner(self._until, Usec(self._view.now + RESET_USEC)))
+            self._is_resetting = True
 
     def checked(self, event: WatchdogChecked) -> None:
         """Record whether the watchdog's process runs."""
@@ -230,7 +241,7 @@ class WatchdogControl:
             self._set_deadline(None)
 
     def _set_deadline(self, until: Usec | None) -> None:
-        if until != self._until:
+        if until != self._until and not self._is_resetting:
             self._until = until
             self._view.outbox.put(SetWatchdog(until=until))
 
