@@ -17,7 +17,7 @@ from typing import Final, assert_never
 from synod.base.codec import MalformedError
 from synod.base.usec import USEC_PER_SEC
 from synod.client import Change, Client, Group, Identity, Reason
-from synod.client.errors import NoAgentError, SynodError
+from synod.client.errors import NoAgentError, NotConfiguredError, SynodError
 from synod.dlm import claims, kernel
 from synod.dlm.core import effects, events
 from synod.dlm.core.data import MESSAGES, Member, Message, Record
@@ -79,9 +79,18 @@ class Daemon:
         self._loop.add_reader(self._netlink, self._read_uevents)
 
     async def run(self) -> None:
-        """Follow the members of all lockspaces. Raises SynodError when the message bus has ended."""
-        async for holders in self._client.observe_holders(claims.PREFIX):
-            self._feed(events.ViewsChanged(views=claims.views_of(holders)))
+        """Follow the members of all lockspaces. Raises SynodError when the message bus has ended.
+
+        Raises NotConfiguredError only without a lockspace, because the kernel would then stop them all.
+        """
+        while True:
+            try:
+                async for holders in self._client.observe_holders(claims.PREFIX):
+                    self._feed(events.ViewsChanged(views=claims.views_of(holders)))
+            except NotConfiguredError:  # also the answer of an agent in degraded mode
+                if not self._links:
+                    raise
+            await asyncio.sleep(RETRY_SEC)
 
     def _feed(self, event: events.Event) -> None:
         self._execute(self._controller.step(event, now()))

@@ -97,7 +97,46 @@ def test_a_shutdown_leaves_in_order(shared: Cluster) -> None:
     assert free(shared, "node1") == list(KINDS)
     shared.power_on()
     gfs2.wait_mounted(shared)
+    assert "timed out" not in shared.ok("node2", "journalctl", "-b-1", "-u", "lvmlockd.service")
     assert "Left the lockspace 'data'" in shared.ok("node2", "journalctl", "-b-1", "-u", "synod-dlm.service")
+
+
+def test_an_agent_in_degraded_mode_suspends_no_mount(shared: Cluster) -> None:
+    typo = "/run/synod/synod.conf.d/typo.conf"
+    shared.lab.write("node2", typo, "[Cluster]\nLeaseSec=soon\n")
+    shared.run("node2", "systemctl", "restart", "synod.service")
+    shared.wait(lambda: shared.run("node2", "synodctl", "status").returncode == 6, "degraded mode")
+    shared.stays(lambda: "node2" in shared.active("synod-dlm.service"), "the daemon runs", 5)
+    for node in NODES:
+        shared.ok(node, "sh", "-c", f"echo {node} >>{FILE}.degraded && sync {FILE}.degraded", timeout=30)
+    shared.ok("node2", "sh", "-c", f"rm {typo} && systemctl restart synod.service")
+    shared.settle()
+
+
+def test_a_plain_disk_is_left_in_order_for_rescue_mode_and_for_a_shutdown(shared: Cluster) -> None:
+    disk, mount = SHARED_DISKS[1], "mnt.mount"
+    shared.ok("node1", "mkfs.gfs2", "-O", "-t", "shop:plain", "-j", "3", disk)
+    shared.everywhere("blockdev", "--flushbufs", disk)
+    with shared.units({mount: f"[Mount]\nWhat={disk}\nWhere=/mnt\nType=gfs2\n[X-Synod]\nInstances=all\n"}):
+        shared.ok("node1", "synodctl", "start", "--wait", mount)
+        shared.wait(lambda: shared.active(mount) == list(NODES), "all nodes have mounted")
+        shared.ok("node2", "systemctl", "--no-block", "rescue")
+        shared.wait(lambda: not shared.ok("node2", "ls", "/sys/kernel/dlm"), "node2 has no lockspace")
+        shared.wait(lambda: "node2" not in shared.armed(), "its watchdog is disarmed")
+        shared.ok("node2", "systemctl", "--no-block", "default")
+        shared.wait(lambda: shared.active(mount) == list(NODES), "node2 is back")
+        shared.ok("node1", "synodctl", "stop", "--wait", mount)
+    gfs2.wait_mounted(shared)
+    # With no other user of the daemon, only its own unit file orders its stop.
+    gfs2.follow(shared, "Stop")
+    shared.ok("node2", "sh", "-c", f"systemctl stop lvmlockd; systemctl start synod-dlm; mount {disk} /mnt")
+    shared.run("node2", "systemctl", "--no-block", "poweroff")
+    shared.wait(lambda: not shared.lab.is_on("node2"), "node2 is off", poll=1)
+    shared.power_on()
+    assert "Left the lockspace 'plain'" in shared.ok(
+        "node2", "journalctl", "-b-1", "-u", "synod-dlm.service"
+    )
+    gfs2.follow(shared, "Start")
 
 
 @pytest.mark.parametrize(
@@ -120,3 +159,39 @@ def test_the_file_system_is_intact_and_no_node_stays_under_its_lease(shared: Clu
     shared.wait(lambda: not shared.armed(), "the watchdogs are disarmed")
     gfs2.activate(shared, "node1")
     shared.ok("node1", "fsck.gfs2", "-n", "/dev/shared/data")
+
+
+def checksum(cluster: Cluster) -> str:
+    return cluster.ok("node3", "sh", "-c", f"dd if={SHARED_DISKS[1]} iflag=direct bs=1M status=none | cksum")
+
+
+def test_a_mount_without_a_quorum_fails_and_writes_nothing(shared: Cluster) -> None:
+    shared.ok("node1", "sh", "-c", "vgchange --activate n shared && vgchange --lockstop shared")
+    shared.everywhere("systemctl", "stop", "lvmlockd.service")
+    shared.wait(lambda: not shared.armed(), "the watchdogs are disarmed")
+    shared.ok("node1", "mkfs.gfs2", "-O", "-t", "shop:spare", "-j", "3", SHARED_DISKS[1])
+    before = checksum(shared)
+    with shared.isolated(["node1"]):
+        assert shared.run("node1", "mount", SHARED_DISKS[1], "/mnt", timeout=60).returncode
+    assert "waiting for a quorum" in shared.ok("node1", "journalctl", "-b", "-u", "synod-dlm.service")
+    assert checksum(shared) == before
+    shared.settle()
+
+
+def refusal(cluster: Cluster, reason: str) -> None:
+    assert cluster.run("node2", "systemctl", "start", "synod-dlm.service").returncode
+    cluster.wait(lambda: reason in cluster.ok("node2", "journalctl", "-b", "-u", "synod-dlm"), "it says why")
+
+
+def test_the_daemon_does_not_start_beside_dlm_controld(shared: Cluster) -> None:
+    shared.ok("node2", "systemctl", "stop", "synod-dlm.service")
+    shared.ok("node2", "cp", "/bin/sleep", "/root/dlm_controld")
+    shared.ok("node2", "systemd-run", "--service-type=exec", "/root/dlm_controld", "600")
+    refusal(shared, "dlm_controld is running")
+
+
+def test_the_daemon_does_not_start_without_the_module(shared: Cluster) -> None:
+    shared.ok("node2", "sh", "-c", "echo install dlm /bin/false >/etc/modprobe.d/no-dlm.conf && sync")
+    shared.cut_power("node2")
+    shared.power_on()
+    refusal(shared, "the kernel has no lock manager")

@@ -315,6 +315,8 @@ class Annotation:
             "Upholds=synod-dlm.service",
             "After=synod-dlm.service",
             "AssertPathExists=/run/synod-dlm/serving",
+            # An isolate spares mounts, and a node that keeps a lockspace without its agent is reset.
+            "Conflicts=rescue.target emergency.target",
         ]
         return lines if self.needs_dlm else []
 
