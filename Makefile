@@ -209,6 +209,10 @@ bench-groups: charts deb ## compare process groups with corosync: throughput, la
 	@tools/host-setup libcpg-dev
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.groups --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
 
+.PHONY: bench-dlm
+bench-dlm: containers host deb ## compare the recovery of GFS2 after a power loss with corosync and dlm_controld
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.dlm --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
+
 # make bench-sites KINDS=power,frozen ROUNDS=1 injects only these two of the faults in tools/bench/sites/trial.py.
 .PHONY: bench-sites
 bench-sites: charts deb ## compare tickets with booth: failover time and overlaps in 33 faults, and planned moves (20 minutes)
@@ -276,7 +280,7 @@ RECIPES :=
 WITHOUT :=
 .PHONY: faults-storage
 faults-storage: TRIALS :=
-faults-storage: containers host deb ## inject 56 faults under iSCSI, NFS and DRBD, and look for lost writes (50 minutes)
+faults-storage: containers host deb ## inject 86 faults under iSCSI, NFS, DRBD and GFS2, and look for lost writes
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.storage --recipes "$(RECIPES)" --kinds "$(KINDS)" --without "$(WITHOUT)" \
 		$(if $(TRIALS),--trials $(TRIALS)) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-storage
 

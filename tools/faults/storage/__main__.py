@@ -10,10 +10,11 @@ import argparse
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
-from itertools import count, islice
+from itertools import chain, count, cycle, islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from faults.storage import gfs2
 from faults.storage.kinds import KINDS, Kind
 from faults.storage.mutations import MUTATIONS, Mutation
 from faults.storage.recipes import RECIPES, Recipe
@@ -21,7 +22,7 @@ from faults.storage.testbed import Testbed, installed
 from faults.storage.trial import play
 from faults.storage.verdict import Trial, figures
 from harness import command
-from harness.cluster import clock
+from harness.cluster import Cluster, clock
 from harness.results import last_line, table
 from harness.witness import journal
 from synod.base.errors import SynodError, UsageError
@@ -65,19 +66,40 @@ def _record(options: argparse.Namespace) -> int:
         if others:
             raise UsageError("WITHOUT= takes a single name")
         recipes, kinds, trials = recipes or mutation.recipes, kinds or mutation.kinds, trials or 1
-    steps = schedule(
-        command.select(RECIPES, recipes, "recipe"), command.select(KINDS, kinds, "kind"), trials
-    )
-    played = []
-    for trial in _play_all(steps, mutation, options):
+    steps, faults = _select(recipes, kinds, trials)
+    played, total = [], len(steps) + len(faults)
+    for trial in chain(_play_all(steps, mutation, options), _play_gfs2(faults, options)):
         played.append(trial)
         pause = "" if trial.pause_sec is None else f", pause {trial.pause_sec:.1f} s"
-        print(
-            f"{len(played)}/{len(steps)} {trial.recipe} {trial.kind}: {_outcome(trial)}{pause}", flush=True
-        )
+        print(f"{len(played)}/{total} {trial.recipe} {trial.kind}: {_outcome(trial)}{pause}", flush=True)
     print("", *table(_COLUMNS, map(_row, played)), sep="\n")
     print(last_line("faults-storage", figures(played), {}), flush=True)
     return 1 if any(trial.problems for trial in played) else 0
+
+
+def _select(recipes: str, kinds: str, trials: int | None) -> tuple[list[Step], list[gfs2.Fault]]:
+    """GFS2 has faults of its own. So KINDS= and TRIALS= apply to it only if it is the only recipe."""
+    if recipes == gfs2.NAME:
+        return [], list(islice(cycle(command.select(gfs2.FAULTS, kinds, "kind")), trials or gfs2.TRIALS))
+    steps = schedule(
+        command.select(RECIPES, recipes, "recipe"), command.select(KINDS, kinds, "kind"), trials
+    )
+    return steps, [] if recipes or kinds or trials else list(islice(cycle(gfs2.FAULTS), gfs2.TRIALS))
+
+
+def _play_gfs2(faults: Sequence[gfs2.Fault], options: argparse.Namespace) -> Iterator[Trial]:
+    cluster: Cluster | None = None
+    with ExitStack() as stack:
+        for number, fault in enumerate(faults):
+            if cluster is None:
+                stack.close()
+                cluster = stack.enter_context(gfs2.installed(options.deb))
+            since = clock()
+            trial = gfs2.play(cluster, fault, number)
+            if trial.problems:
+                _save_journals(cluster, since, options.output / f"{number + 1}-{gfs2.NAME}-{fault.name}")
+                cluster = None
+            yield trial
 
 
 def _play_all(
@@ -93,7 +115,7 @@ def _play_all(
             since = clock()
             trial = play(bed, kind, has_namespace=has_namespace)
             if trial.problems:
-                _save_journals(bed, since, options.output / f"{number}-{recipe.name}-{kind.name}")
+                _save_journals(bed.cluster, since, options.output / f"{number}-{recipe.name}-{kind.name}")
                 bed = None
             yield trial
 
@@ -101,6 +123,8 @@ def _play_all(
 def _outcome(trial: Trial) -> str:
     if trial.problems:
         return f"FAILED: {'; '.join(trial.problems)}"
+    if trial.recipe == gfs2.NAME:
+        return "waited for a quorum" if trial.waited_for_copy else "went on"
     return "waited for the current copy" if trial.waited_for_copy else f"runs on {trial.mounted_on[0]}"
 
 
@@ -110,11 +134,11 @@ def _row(trial: Trial) -> tuple[object, ...]:
     return trial.recipe, trial.kind, namespace, trial.pause_sec, trial.acknowledged, lost, _outcome(trial)
 
 
-def _save_journals(bed: Testbed, since: int, directory: Path) -> None:
+def _save_journals(cluster: Cluster, since: int, directory: Path) -> None:
     directory.mkdir(exist_ok=True)
-    for node in bed.cluster.lab.state.nodes:
+    for node in cluster.lab.state.nodes:
         with suppress(SynodError):
-            text = bed.cluster.read_journal(node, journal.text_command, since)
+            text = cluster.read_journal(node, journal.text_command, since)
             (directory / f"{node}.txt").write_text(text, encoding="utf-8")
 
 
