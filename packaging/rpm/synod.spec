@@ -12,7 +12,7 @@ if [ $1 -eq 0 ] && [ -e %{programs}/synodd ]; then
 fi}
 
 Name:           synod
-Version:        0.1.0
+Version:        0.2.0
 Release:        1%{?dist}
 Summary:        Dependencies between systemd units across machines
 License:        LGPL-2.1-or-later
@@ -221,5 +221,9 @@ fi
 %files -n cockpit-synod -f cockpit-synod.files
 
 %changelog
+* Tue Jan 05 2027 Synod maintainers <maintainers@users.noreply.synod.example> - 0.2.0-1
+- Several defaults have changed; read NEWS.md before an upgrade.
+- New package synod-dlm, for GFS2 and shared LVM.
+
 * Sat Jan 02 2027 Synod maintainers <maintainers@users.noreply.synod.example> - 0.1.0-1
 - First release.

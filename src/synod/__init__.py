@@ -5,4 +5,4 @@ ARCHITECTURE.md describes the packages. Start reading at engine/node.py, which m
 at agent/daemon.py, which runs it.
 """
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
