@@ -41,7 +41,8 @@ def follow(cluster: Cluster, *sections: str) -> None:
 
 def activate(cluster: Cluster, node: str) -> None:
     """Give a node the volume without mounting it, for fsck.gfs2(8)."""
-    cluster.wait(lambda: not cluster.active("vg-shared.service"), "no node uses the volume group")
+    busy = ("sh", "-c", "ls /sys/kernel/dlm; systemctl list-jobs --no-legend vg-shared.service")
+    cluster.wait(lambda: not any(cluster.ok(one, *busy) for one in NODES), "no node uses the volume group")
     cluster.ok(node, "sh", "-c", "vgchange --lockstart shared && vgchange --activate ey shared")
 
 
