@@ -5,7 +5,7 @@ import pytest
 
 from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
-from synod.engine.protocol.requests import ReloadUnits, RestartUnits, StartUnits
+from synod.engine.protocol.requests import ReloadUnits, Request, RestartUnits, StartUnits
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 
@@ -45,3 +45,20 @@ def test_a_reload_reaches_every_instance_and_starts_none() -> None:
     world.run(2 * SEC)
     assert synodctl(world, "a", reload).status == 0
     assert [world[node].services.reloads(u("db")) for node in "bc"] == [1, 1]
+
+
+@pytest.mark.parametrize("cut_usec", [5 * SEC, 30 * SEC], ids=["lost", "fenced"])
+@pytest.mark.parametrize(
+    "request_",
+    [ReloadUnits(unit=u("db")), RestartUnits(unit=u("db")), RestartUnits(unit=u("db"), is_rolling=True)],
+    ids=["reload", "restart", "rolling"],
+)
+def test_an_instance_that_was_cut_off_earlier_is_named(request_: Request, cut_usec: int) -> None:
+    world = cluster(on("db", "a", "b", "c", instances=None))
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(2 * SEC)
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(cut_usec)
+    call = synodctl(world, "a", request_)
+    assert "b" in where(world, "db")
+    assert (call.status, "no reply from b" in call.answer) == (ExitStatus.OUTCOME_UNKNOWN, True)

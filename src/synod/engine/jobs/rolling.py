@@ -79,7 +79,13 @@ class RollingRestarts:
         if down := [node for node in (*rollout.restarted, *rollout.remaining) if node not in holders]:
             self._end(client, ExitStatus.FAILURE, f"{unit} is no longer up on {', '.join(down)}")
         elif not rollout.remaining:
-            self._end(client, ExitStatus.SUCCESS, f"Restarted {unit} on {', '.join(rollout.restarted)}.")
+            text = f"Restarted {unit} on {', '.join(rollout.restarted)}"
+            if missed := ", ".join(self._remote_jobs.out_of_reach(unit)):
+                self._end(
+                    client, ExitStatus.OUTCOME_UNKNOWN, f"{text}; no reply from {missed}, which may run it"
+                )
+            else:
+                self._end(client, ExitStatus.SUCCESS, f"{text}.")
         elif not self._is_quorate():
             self._end(client, ExitStatus.FAILURE, "this node has lost the quorum")
         else:
