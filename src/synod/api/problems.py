@@ -21,7 +21,7 @@ _NO_WATCHDOG: Final = "this node's watchdog does not run; see: systemctl status 
 _CRITICAL_ALARMS: Final = ("fencing-failed", "conflict", "stop-failed", "rogue")
 _NODE_STATES: Final = {
     "unknown": "unreachable",
-    "unmanaged": "unattended: its agent was stopped",
+    "unmanaged": "unattended: its agent is stopped or cannot work; run there: synodctl status",
     "unresponsive": "unresponsive: PID 1 does not answer",
 }
 

@@ -10,7 +10,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from synod.base.errors import SynodError, TimedOutError
+from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC
+from synod.model.unit_state import health_check_of
 
 ENTRIES_MAX: Final = 20_000
 """Only the newest entries are read, because the size of a reply to another node is limited."""
@@ -36,6 +38,8 @@ _UNIT_LOG_FIELDS: Final = (
     "INVOCATION_ID",
     "EXIT_STATUS",
     "UNIT_RESULT",
+    "UNIT",
+    "_SYSTEMD_UNIT",
 )
 
 
@@ -55,11 +59,12 @@ def read_entries(since: int, until: int, units: Sequence[str]) -> bytes:
 def read_unit_log(unit: str, since: int, until: int, lines: int, cursor: str) -> bytes:
     """Return the entries of ``journalctl --unit`` as read_entries() does. Blocks, and raises SynodError.
 
+    They include those of the unit's health check.
     These are the last ``lines`` of the period or, with a cursor, the first ones from that entry on.
     A field of more than 4,096 bytes is null.
     """
     argv = ["journalctl", "--quiet", "--output=json", f"--output-fields={','.join(_UNIT_LOG_FIELDS)}"]
-    argv += [f"--unit={unit}", f"--lines={lines}"]
+    argv += [f"--unit={unit}", f"--unit={health_check_of(UnitName(unit))}", f"--lines={lines}"]
     if cursor:
         return run_at_low_priority([*argv, f"--cursor={cursor}"], READ_SEC)
     found = run_at_low_priority([*argv, "--reverse", *_period(since, until)], READ_SEC)

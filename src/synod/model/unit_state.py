@@ -212,6 +212,11 @@ def ocf_stop_of(unit: UnitName) -> UnitName | None:
     return UnitName(f"synod-ocf-stop@{instance}") if is_ocf else None
 
 
+def health_check_of(unit: UnitName) -> UnitName:
+    """Return the service that runs a unit's HealthCheck=."""
+    return UnitName(f"synod-health@{unit}.service")
+
+
 def mirror_of(unit: UnitName) -> UnitName:
     """Return the name of a provider's mirror, the target that represents it while it is up on any node."""
     return UnitName(f"synod-mirror@{unit}.target")

@@ -75,3 +75,17 @@ def test_the_forms_of_a_field(value: object, start: str) -> None:
 def test_an_invalid_entry_is_an_error(row: dict[str, object]) -> None:
     with pytest.raises(BadReplyError):
         journal(row)
+
+
+def test_a_failed_health_check_displaces_an_older_failure() -> None:
+    check = "synod-health@app.service.service"
+    entries = journal(
+        manager("1", "failed", UNIT_RESULT="signal"),
+        *[own("2", "working")] * 20,
+        manager("9", "started the check", UNIT=check),
+        own("9", "connection refused", _SYSTEMD_UNIT=check),
+        own("9", "the check has failed", _SYSTEMD_UNIT=check, PRIORITY="4"),
+        *[manager("2", "stopping")] * 20,
+    )
+    shown = [one.message for one in last_failure(unit_log.without_noise(entries))]
+    assert shown[-3:] == ["working", "connection refused", "the check has failed"]

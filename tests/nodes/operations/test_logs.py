@@ -23,6 +23,14 @@ Prefer=node1:10
 [Service]
 ExecStart=/bin/sh -c 'echo "greeting $$((6 * 7)) from %H"; exec sleep infinity'
 """
+SICK = """[X-Synod]
+Nodes=node1
+HealthCheck=/bin/sh -c 'expr 6 "*" 7 | sed s/^/symptom-/; exit 1'
+HealthCheckIntervalSec=1
+HealthCheckThreshold=1
+[Service]
+ExecStart=/bin/sleep infinity
+"""
 NOBODY = ("runuser", "-u", "nobody", "--")
 
 
@@ -41,6 +49,17 @@ def test_a_failure_on_another_node_shows_its_cause(cluster: Cluster) -> None:
         assert cluster.run("node3", "grep", "-rq", "in line 42", "/var/lib/synod").returncode == 1
         cluster.stop("needy.service")
         cluster.stop("broken.service")
+        cluster.ok("node3", "synodctl", "reset-failed")
+
+
+def test_the_output_of_a_failed_health_check_is_shown(cluster: Cluster) -> None:
+    with cluster.units({"sick.service": SICK}):
+        cluster.ok("node3", "synodctl", "start", "sick")
+        cluster.wait(
+            lambda: "symptom-42" in cluster.run("node3", "synodctl", "status", "sick").stdout, "it is shown"
+        )
+        assert "symptom-42" in cluster.ok("node3", "synodctl", "logs", "sick")
+        cluster.stop("sick.service")
         cluster.ok("node3", "synodctl", "reset-failed")
 
 
@@ -65,7 +84,10 @@ def test_the_journals_are_merged_and_followed_through_a_move(cluster: Cluster) -
             cluster.ok("node3", "sh", "-c", "systemctl stop follower; rm /run/followed")
         assert greetings(cluster.ok("node3", "synodctl", "logs", "greeter")) == ["node1", "node2", "node1"]
         assert "did you mean greeter.service?" in cluster.run("node3", "synodctl", "logs", "greetre").stderr
+        cluster.ok("node3", "synodctl", "move", "--wait", "greeter", "node2")
         with cluster.isolated(["node2"]):
+            assert len(cluster.run("node3", "synodctl", "logs", "-n1", "greeter").stdout.splitlines()) == 1
             partial = cluster.run("node3", "synodctl", "logs", "greeter")
-        assert (partial.returncode, greetings(partial.stdout)) == (1, ["node1", "node1"])
+        assert (partial.returncode, greetings(partial.stdout)[:2]) == (1, ["node1", "node1"])
+        assert "node2" not in greetings(partial.stdout)
         assert "The entries of node2 are missing" in partial.stderr

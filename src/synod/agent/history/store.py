@@ -327,7 +327,9 @@ def _outages(database: sqlite3.Connection, query: Query) -> list[tuple[int, int]
         stops = f"{_NAMED} AND kind = ? AND time >= ? AND time < ? LIMIT 1"
         return bool(database.execute(stops, (query.name, EventKind.UNIT_STOPPED.value, *period)).fetchone())
 
-    return sorted((begin, end) for end, begin in begins.items() if has_stop(begin, end))
+    return sorted(
+        (begin, end) for end, begin in begins.items() if end - begin >= USEC_PER_SEC and has_stop(begin, end)
+    )
 
 
 def _losses(database: sqlite3.Connection, records: Iterable[Record]) -> dict[Record, int]:

@@ -19,7 +19,7 @@ from synod.config.terms import split_command
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import DOWN_STATES
+from synod.model.unit_state import DOWN_STATES, health_check_of
 
 RETRY_SEC: Final = 5.0
 """The pause after PID 1 has refused the start of a check; half of the default interval of checks."""
@@ -64,7 +64,7 @@ class HealthChecks:
         self._retrying.remove(unit)
 
     async def _request(self, unit: UnitName) -> SynodError | None:
-        check = UnitName(f"synod-health@{unit}.service")
+        check = health_check_of(unit)
         try:
             # Job mode "fail" keeps the start from replacing a stop job that the unit has just propagated.
             await self._manager.start_unit(check, "fail")

@@ -47,7 +47,10 @@ class VerbGroup(click.Group):
         if not (args[0].startswith("-") or ctx.resilient_parsing or self.get_command(ctx, args[0])):
             from synod.base.spelling import nearest  # a correct command starts faster without it
 
-            if meant := nearest(args[0], self.list_commands(ctx)):
+            # Who asks a question does not mean a verb that changes something.
+            is_query = args[0].startswith("is-")
+            verbs = [one for one in self.list_commands(ctx) if one.startswith("is-") or not is_query]
+            if meant := nearest(args[0], verbs):
                 ctx.fail(f"No such command '{args[0][:80]}'; did you mean {meant}?")
         return super().resolve_command(ctx, args)
 

@@ -60,6 +60,8 @@ class Entry:
     result: str
     """Set if PID 1 reports the failure of the unit, as in ``exit-code``."""
     message_id: str = ""
+    is_from_check: bool = False
+    """Whether the entry is from or about the service that runs the unit's health check."""
 
     @classmethod
     def from_data(cls, node: str, data: Mapping[str, Any]) -> Self:
@@ -69,6 +71,9 @@ class Entry:
             usec, priority = int(fields["__REALTIME_TIMESTAMP"]), fields.get("PRIORITY", "")
             local_time(usec)
             is_managers = fields.get("_PID") == "1"
+            subject = fields.get("UNIT" if is_managers else "_SYSTEMD_UNIT", "")
+            is_from_check = subject.startswith("synod-health@")
+            invocation = fields.get("INVOCATION_ID") or fields.get("_SYSTEMD_INVOCATION_ID", "")
             return cls(
                 node=node,
                 usec=usec,
@@ -77,10 +82,11 @@ class Entry:
                 pid=fields.get("_PID", ""),
                 message=fields.get("MESSAGE", ""),
                 priority=int(priority) if priority in list("01234567") else 6,
-                invocation=fields.get("INVOCATION_ID") or fields.get("_SYSTEMD_INVOCATION_ID", ""),
+                invocation="" if is_from_check else invocation,
                 exit_status=fields.get("EXIT_STATUS", "") if is_managers else "",
                 result=fields.get("UNIT_RESULT", "") if is_managers else "",
                 message_id=fields.get("MESSAGE_ID", ""),
+                is_from_check=is_from_check,
             )
         except (KeyError, ValueError, TypeError):
             raise BadReplyError(BAD_REPLY) from None
@@ -114,17 +120,23 @@ def read_unit_log(session: Session, params: UnitLogParams) -> list[Entry]:
     return [Entry.from_data(params["node"], one) for one in journal.entries]
 
 
-def without_placements(entries: Sequence[Entry]) -> list[Entry]:
-    """Omit the lines by which each other node says where a unit runs. Merged journals show that anyway."""
-    return [one for one in entries if one.message_id != MessageId.UNIT_PLACEMENT]
+def without_noise(entries: Sequence[Entry]) -> list[Entry]:
+    """Omit PID 1's lines about the health check, and those by which other nodes say where the unit runs."""
+    others = (one for one in entries if one.message_id != MessageId.UNIT_PLACEMENT)
+    return [one for one in others if not (one.is_from_check and one.pid == "1")]
 
 
 def last_failure(entries: Sequence[Entry]) -> list[Entry]:
     """Select the last lines of the last run that has failed, its exit status, and its result.
 
-    A start that the start limit refuses begins no new run, so it displaces nothing. If PID 1 has seen no
-    failure, as after a failed health check, select the last lines.
+    A start that the start limit refuses begins no new run, so it displaces nothing. If a health check has
+    failed since, select the lines up to that. If nothing has failed, select the last lines.
     """
+    for end in reversed(range(len(entries))):
+        if entries[end].result:
+            break
+        if entries[end].is_from_check and entries[end].priority <= _WARNING:
+            return list(entries[: end + 1][-CAUSE_LINES:])
     run = next((one.invocation for one in reversed(entries) if one.result), "")
     if not run:
         return list(entries[-CAUSE_LINES:])
@@ -177,7 +189,7 @@ def _causes(unit: str, details: UnitDetails | None = None) -> _Causes:
         for failed, node in failures[:CAUSES_MAX]:
             params = UnitLogParams(node=node, unit=failed, lines=SEARCHED_LINES)
             try:
-                entries = without_placements(read_unit_log(Session(timeout_usec=CAUSE_USEC), params))
+                entries = without_noise(read_unit_log(Session(timeout_usec=CAUSE_USEC), params))
             except NotPermittedError:
                 found.lines.append(f"To see the journal of the failure, run: sudo synodctl status {unit}")
                 break

@@ -64,7 +64,7 @@ def not_enabled(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     if spec.is_managed and may_run_here and view.node not in spec.avoid_nodes and not is_on_demand:
         message = "not enabled, so an upgrade of its package can leave it stopped"
         yield at_annotation(
-            unit.annotation, "not-enabled", message, hint=f"run: systemctl enable {unit.name}"
+            unit.annotation, "not-enabled", message, hint=f"run: synodctl enable {unit.name}"
         )
 
 

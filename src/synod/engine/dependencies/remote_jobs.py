@@ -24,6 +24,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.messages import RemoteJob, RemoteJobDone
 from synod.model.commands import Desired, NodeState
+from synod.model.unit_state import UP_STATES
 
 TIMEOUT_USEC: Final = Usec(120 * USEC_PER_SEC)
 """How long to wait for a reply. Longer than PID 1's default start and stop timeout of 90 s."""
@@ -93,10 +94,18 @@ class RemoteJobs:
         if not holders:
             return False
         deadline = Usec(self._view.now + TIMEOUT_USEC)
-        self._begin(
-            _PendingJob(partial(self._reply, client), unit, verb, deadline, dict.fromkeys(holders)), verb
-        )
+        pending = _PendingJob(partial(self._reply, client), unit, verb, deadline, dict.fromkeys(holders))
+        pending.unanswered = [name for name in self.out_of_reach(unit) if name not in holders]
+        self._begin(pending, verb)
         return True
+
+    def out_of_reach(self, unit: UnitName) -> list[NodeName]:
+        """List the nodes on which the unit may still be up, and that no job can reach."""
+        view = self._view
+        up = (name for name, active in view.row(unit).observed.items() if active in UP_STATES)
+        return sorted(
+            name for name in up if not (view.is_reachable(name) or view.state.nodes[name].is_proved_off)
+        )
 
     def restart_checked(self, unit: UnitName, node: NodeName, on_end: OnEnd) -> None:
         """Restart the instance on one node. The job succeeds when the instance is healthy."""

@@ -197,6 +197,7 @@ def _confirmations(node: Node, row: Row) -> list[str]:
     """Name the way out for each grant on an unattended node, which may have lost its power unnoticed."""
     holders = (node.state.nodes[grant.node] for grant in row.grants.values())
     return [
+        f"see synodctl status on {one.name}; "
         f"if {one.name} is powered off, run: synodctl confirm-off {one.name} --yes"
         for one in holders
         if one.state is NodeState.UNATTENDED and not node.view.is_reachable(one.name)

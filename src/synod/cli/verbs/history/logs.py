@@ -15,7 +15,7 @@ from synod.base.errors import NoAgentError, NotPermittedError, SynodError, Timed
 from synod.base.exits import ExitStatus
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.times import parse_period, period_options
-from synod.cli.common.unit_log import ABSENT, Entry, read_unit_log, without_placements
+from synod.cli.common.unit_log import ABSENT, SEARCHED_LINES, Entry, read_unit_log, without_noise
 from synod.cli.verbs.unit import unit_argument
 
 LINES: Final = 1000
@@ -66,7 +66,7 @@ class _Reader:
             else:
                 self.missing.pop(node, None)
                 self._cursors[node] = new[-1].cursor if new else last
-                entries += without_placements(new)
+                entries += without_noise(new)
         return sorted(entries, key=lambda one: one.usec)
 
     def _miss(self, node: str, reason: str) -> None:
@@ -99,7 +99,8 @@ def logs(
         session.open_pager()
     begin, end = parse_period(since, until)
     count = lines if lines is not None else FOLLOW_LINES if follow and not begin else LINES
-    first = UnitLogParams(node="", unit=unit, since=begin, until=end, lines=max(count, 1))
+    asked = min(count + SEARCHED_LINES, LOG_LINES_MAX)  # some of them are not shown
+    first = UnitLogParams(node="", unit=unit, since=begin, until=end, lines=asked)
     pool = ThreadPoolExecutor(READERS_MAX)
     try:
         reader = _Reader(session, pool, first)
