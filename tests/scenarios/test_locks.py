@@ -10,6 +10,8 @@ from mutants import safety
 from simtest.checks.locks import LockChecker
 from simtest.core.violation import ViolationError
 from simtest.world import CheckedWorld
+from synod.api.problems import list_problems
+from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.locks import BURST_ENTRIES, ENTRY_USEC
 from synod.engine.protocol.events import UnfencingChecked
@@ -349,3 +351,24 @@ def test_an_enforced_lock_waits_until_the_shared_disks_have_admitted_the_node(wo
     assert not client.is_holding
     agent.step(UnfencingChecked(is_pending=False))
     gets_it(world, client, SEC)
+
+
+@pytest.mark.parametrize(("absence", "remedy"), [("lost", "confirm-off b"), ("unattended", "synod.service")])
+def test_an_absent_holder_of_a_bound_lock_is_critical(
+    world: CheckedWorld, absence: str, remedy: str
+) -> None:
+    def critical() -> str:
+        problems = list_problems({**status(node_of(world, "a")), "watchdog": "armed"})
+        return "".join(one.text for one in problems if one.health is Health.CRITICAL)
+
+    for node in "bc":
+        ask(world, node, replace(BOUND, is_shared=True), reaction_usec=None, is_killable=False)
+    if absence == "lost":
+        assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
+        world["b"].power_cut()
+    else:
+        world["b"].stop_agent()
+        world.run(10 * SEC)
+        assert critical() == ""  # an upgrade
+    world.run(15 * SEC)
+    assert ("on c may be waiting" in critical(), remedy in critical()) == (True, True)

@@ -94,6 +94,8 @@ def no_quorum(status: MemberStatus) -> str:
 def _of_cluster(status: MemberStatus) -> Iterator[Problem]:
     if not status["quorate"]:
         yield Problem(Health.CRITICAL, no_quorum(status))
+    for text in status.get("outages", ()):
+        yield Problem(Health.CRITICAL, text)
     if status["paused"]:
         yield Problem(Health.WARNING, _PAUSED)
     if status["watchdog"] == "missing":

@@ -392,6 +392,8 @@ class ClusterStatus(TypedDict):
     applied_index: int
     log_obstacle: NotRequired[str]
     """What keeps the log from taking writes, other than absent voters. It is also among the warnings."""
+    outages: NotRequired[list[str]]
+    """The critical problems that belong to no unit."""
 
 
 class MemberStatus(ClusterStatus):

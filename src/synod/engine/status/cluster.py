@@ -27,7 +27,7 @@ from synod.api.replies import (
     UnitInfo,
 )
 from synod.base.exits import ExitStatus
-from synod.base.ids import SITE_TOKEN_PREFIX, UnitName
+from synod.base.ids import SITE_TOKEN_PREFIX, NodeName, UnitName
 from synod.base.links import split_addresses
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
@@ -287,6 +287,8 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     }
     if node.log_obstacle:
         reply["log_obstacle"] = node.log_obstacle
+    if outages := _stalled_locks(node):
+        reply["outages"] = outages
     return reply
 
 
@@ -332,17 +334,41 @@ def _unproved_stops(node: Node) -> list[str]:
     ]
 
 
+def _absent_holders(node: Node) -> list[NodeName]:
+    """List the nodes that cannot release their enforced locks, and whose lease will not end those."""
+    names = sorted(node.state.applications.locks.enforced) if node.log_core.quorate else ()
+    return [
+        row.name
+        for row in (node.state.nodes[name] for name in names)
+        if row.state is NodeState.UNATTENDED or (row.state is NodeState.LOST and not row.ends_with_lease)
+    ]
+
+
 def _retained_locks(node: Node) -> list[str]:
-    """Explain the enforced locks that their node cannot release, and that no expiry of a lease ends."""
+    texts = []
+    for name in _absent_holders(node):
+        claims = node.state.applications.locks.claims_of(name).values()
+        locks = {claim.request.name for claim in claims if claim.is_enforced}
+        more = f" and {len(locks) - 1} more" if len(locks) > 1 else ""
+        texts.append(
+            f"'{name}' keeps the lock '{min(locks)}'{more}, because nothing proves that the holder has "
+            f"ended; if the node is powered off, run: synodctl confirm-off {name} --yes"
+        )
+    return texts
+
+
+def _stalled_locks(node: Node) -> list[str]:
+    """Describe the bound locks with an absent holder. Their kernels work together, and wait for that one."""
     table, texts = node.state.applications.locks, []
-    for name in sorted(table.enforced) if node.log_core.quorate else ():
-        row = node.state.nodes[name]
-        if row.state is NodeState.UNATTENDED or (row.state is NodeState.LOST and not row.ends_with_lease):
-            locks = {claim.request.name for claim in table.claims_of(name).values() if claim.is_enforced}
-            more = f" and {len(locks) - 1} more" if len(locks) > 1 else ""
+    for name in _absent_holders(node):
+        bound = {claim.request.name for claim in table.claims_of(name).values() if claim.request.path}
+        others = sorted({claim.node for lock in bound for claim in table.queues[lock].values()} - {name})
+        is_lost = node.state.nodes[name].state is NodeState.LOST
+        if others and (is_lost or node.outages.is_gone_for_long(name)):
+            remedy = "bring that node back" if is_lost else "start synod.service there"
             texts.append(
-                f"'{name}' keeps the lock '{min(locks)}'{more}, because nothing proves that the holder has "
-                f"ended; if the node is powered off, run: synodctl confirm-off {name} --yes"
+                f"the users of {', '.join(sorted(bound))} on {', '.join(others)} may be waiting for {name}; "
+                f"{remedy}, or if it is powered off, run: synodctl confirm-off {name} --yes"
             )
     return texts
 

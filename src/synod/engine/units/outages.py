@@ -61,6 +61,7 @@ class Outages:
         self._first_since: int | None = None
         """``since`` of the outages that began before this agent could see them."""
         self._has_looked = False
+        self._gone_since: dict[NodeName, int] = {}
 
     @property
     def units(self) -> list[UnitName]:
@@ -70,9 +71,17 @@ class Outages:
     def nodes_changed(self, names: Iterable[NodeName]) -> None:
         """Follow a change of nodes, which decides whether the reports of their agents count."""
         rows, nodes = self._view.state.rows, self._view.state.nodes
+        names = list(names)
         gone = [name for name in names if name in nodes and not self._online([name])]
+        for name in names:
+            since = self._gone_since.pop(name, self._view.now)
+            self._gone_since |= {name: since} if name in gone else {}
         affected = [unit for name in gone for unit, row in rows.items() if name in row.observed]
         self.note([*self._outages, *affected] if self._has_looked else ())
+
+    def is_gone_for_long(self, node: NodeName) -> bool:
+        """Whether a node that is not online has been so for longer than a restart of its agent takes."""
+        return self._view.now >= self._gone_since.get(node, self._first_since or 0) + AGENT_RESTART_USEC
 
     def note(self, units: Iterable[UnitName]) -> None:
         """Follow a change of these units. A replay of the log says nothing about the present."""
