@@ -84,10 +84,12 @@ def test_the_journals_are_merged_and_followed_through_a_move(cluster: Cluster) -
             cluster.ok("node3", "sh", "-c", "systemctl stop follower; rm /run/followed")
         assert greetings(cluster.ok("node3", "synodctl", "logs", "greeter")) == ["node1", "node2", "node1"]
         assert "did you mean greeter.service?" in cluster.run("node3", "synodctl", "logs", "greetre").stderr
+        with cluster.isolated(["node2"]):
+            partial = cluster.run("node3", "synodctl", "logs", "greeter")
+        assert (partial.returncode, greetings(partial.stdout)) == (1, ["node1", "node1"])
+        assert "The entries of node2 are missing" in partial.stderr
+        # The last lines on the other nodes now only say where the unit runs, and are not shown.
+        cluster.settle()
         cluster.ok("node3", "synodctl", "move", "--wait", "greeter", "node2")
         with cluster.isolated(["node2"]):
             assert len(cluster.run("node3", "synodctl", "logs", "-n1", "greeter").stdout.splitlines()) == 1
-            partial = cluster.run("node3", "synodctl", "logs", "greeter")
-        assert (partial.returncode, greetings(partial.stdout)[:2]) == (1, ["node1", "node1"])
-        assert "node2" not in greetings(partial.stdout)
-        assert "The entries of node2 are missing" in partial.stderr
