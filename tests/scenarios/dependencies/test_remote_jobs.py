@@ -62,3 +62,13 @@ def test_an_instance_that_was_cut_off_earlier_is_named(request_: Request, cut_us
     call = synodctl(world, "a", request_)
     assert "b" in where(world, "db")
     assert (call.status, "no reply from b" in call.answer) == (ExitStatus.OUTCOME_UNKNOWN, True)
+
+
+def test_a_reload_does_not_call_a_unit_inactive_that_runs_on_a_node_out_of_reach() -> None:
+    world = cluster(on("db", "b", instances=None))
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(2 * SEC)
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(5 * SEC)
+    call = world.wait(world.synodctl("a", ReloadUnits(unit=u("db"))), SEC)
+    assert (call.status, where(world, "db")) == (ExitStatus.OUTCOME_UNKNOWN, "b")

@@ -91,12 +91,15 @@ class RemoteJobs:
     def submit(self, client: int, unit: UnitName, verb: str) -> bool:
         """Send a job to every node that runs or starts the unit. Without one, return False and no reply."""
         holders = sorted({*self._readiness.job_targets(unit), *self._starting_on(unit)})
-        if not holders:
+        missed = [name for name in self.out_of_reach(unit) if name not in holders]
+        if not holders and (verb == "restart" or not missed):  # a restart then becomes a start
             return False
         deadline = Usec(self._view.now + TIMEOUT_USEC)
         pending = _PendingJob(partial(self._reply, client), unit, verb, deadline, dict.fromkeys(holders))
-        pending.unanswered = [name for name in self.out_of_reach(unit) if name not in holders]
+        pending.unanswered = missed
         self._begin(pending, verb)
+        if not holders:
+            self._conclude(self._count)
         return True
 
     def out_of_reach(self, unit: UnitName) -> list[NodeName]:
