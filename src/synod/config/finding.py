@@ -139,7 +139,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "maybe-shared-disk": (
         Severity.WARNING,
-        "The same for a disk that the nodes may share, such as that of a virtual machine.",
+        "Several nodes would mount a local file system from a disk that they may share.",
     ),
     "refuse-manual": (
         Severity.ERROR,

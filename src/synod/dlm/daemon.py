@@ -81,7 +81,7 @@ class Daemon:
     async def run(self) -> None:
         """Follow the members of all lockspaces. Raises SynodError when the message bus has ended.
 
-        Raises NotConfiguredError only without a lockspace, because the kernel would then stop them all.
+        NotConfiguredError is retried while a lockspace exists: if this daemon exits, the kernel stops it.
         """
         while True:
             try:

@@ -92,9 +92,8 @@ class Locks:
         self._kill_overdue()
         for lock in [lock for lock in self._locks.values() if lock.state is LockState.OVERDUE]:
             if lock.is_bound:
-                self._watchdog.reset(
-                    f"it has lost the lock '{lock.request.name}', but has {lock.request.path}"
-                )
+                name, path = lock.request.name, lock.request.path
+                self._watchdog.reset(f"it has lost the lock '{name}', but {path} is still in use")
             self._report_survivors(lock)
         if view.is_current and not self._is_proposing and not view.state.successor:
             self._propose()

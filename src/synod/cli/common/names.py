@@ -47,7 +47,7 @@ class VerbGroup(click.Group):
         if not (args[0].startswith("-") or ctx.resilient_parsing or self.get_command(ctx, args[0])):
             from synod.base.spelling import nearest  # a correct command starts faster without it
 
-            # Who asks a question does not mean a verb that changes something.
+            # Never suggest "enable" for "is-enabled": it would change what the user only asked about.
             is_query = args[0].startswith("is-")
             verbs = [one for one in self.list_commands(ctx) if one.startswith("is-") or not is_query]
             if meant := nearest(args[0], verbs):

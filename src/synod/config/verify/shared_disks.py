@@ -22,7 +22,7 @@ _SHARED_NAME: Final = re.compile(
 _SHARED_DEVICE: Final = re.compile(r"/(session\d+|rport-[^/]+|nvme-fabrics|drbd\d+|rbd\d+)(/|$)")
 """In the path of a block device in sysfs: iSCSI, Fibre Channel, NVMe over Fabrics, DRBD and Ceph."""
 _PRIVATE_DEVICE: Final = re.compile(r"/(ata\d+|usb\d+|mmc_host|nvme/nvme\d+|loop\d+|z?ram\d+)(/|$)")
-"""The same for the buses that no second machine can use. SAS and the disks of a hypervisor are neither."""
+"""In such a path: the kinds of disk that no second machine can use. SAS and virtual disks may be shared."""
 
 
 def shared_disk(view: View, unit: LoadedUnit) -> Iterator[Finding]:
@@ -33,7 +33,7 @@ def shared_disk(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     settings = mount_settings(unit, view.index, view.host)
     if settings is None or not settings.device or settings.is_read_only:
         return
-    if kind in (*_CLUSTER_TYPES, *_READ_ONLY_TYPES) or spec.is_floating:  # that has a finding of its own
+    if kind in (*_CLUSTER_TYPES, *_READ_ONLY_TYPES) or spec.is_floating:  # see the finding "overlap"
         return
     layers = list(_layers(view.index.root, settings.device))
     message = f"several nodes would mount {what} as {kind or 'an unknown type'}, and overwrite each other"

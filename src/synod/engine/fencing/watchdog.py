@@ -46,7 +46,7 @@ from synod.model.commands import NodeState
 LEASED_STATES: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
 """The states in which a node needs a lease. A shutdown needs one while it uses the watchdog."""
 RESET_USEC: Final = Usec(USEC_PER_SEC)
-"""How long after its order a reset comes at the latest. The reason must reach the journal first."""
+"""The delay of a reset that the agent requests, so that its reason reaches the journal."""
 
 
 class ExclusiveUnits(Protocol):

@@ -82,7 +82,7 @@ class RollingRestarts:
             text = f"Restarted {unit} on {', '.join(rollout.restarted)}"
             if missed := ", ".join(self._remote_jobs.out_of_reach(unit)):
                 self._end(
-                    client, ExitStatus.OUTCOME_UNKNOWN, f"{text}; no reply from {missed}, which may run it"
+                    client, ExitStatus.OUTCOME_UNKNOWN, f"{text}; no reply from {missed}, where it may run"
                 )
             else:
                 self._end(client, ExitStatus.SUCCESS, f"{text}.")

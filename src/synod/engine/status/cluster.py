@@ -358,7 +358,7 @@ def _retained_locks(node: Node) -> list[str]:
 
 
 def _stalled_locks(node: Node) -> list[str]:
-    """Describe the bound locks with an absent holder. Their kernels work together, and wait for that one."""
+    """Describe the shared bound locks with an absent holder, for which the other holders may be waiting."""
     table, texts = node.state.applications.locks, []
     for name in _absent_holders(node):
         bound = {claim.request.name for claim in table.claims_of(name).values() if claim.request.path}
