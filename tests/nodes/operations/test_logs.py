@@ -91,5 +91,9 @@ def test_the_journals_are_merged_and_followed_through_a_move(cluster: Cluster) -
         # The last lines on the other nodes now only say where the unit runs, and are not shown.
         cluster.settle()
         cluster.ok("node3", "synodctl", "move", "--wait", "greeter", "node2")
+        last = ("journalctl", "--unit=greeter", "--lines=1", "--output=cat")
+        cluster.wait(
+            lambda: all("node2" in cluster.ok(one, *last) for one in ("node1", "node3")), "they say so"
+        )
         with cluster.isolated(["node2"]):
             assert len(cluster.run("node3", "synodctl", "logs", "-n1", "greeter").stdout.splitlines()) == 1
