@@ -5,15 +5,17 @@ Reading 1,000 annotations keeps PID 1 busy for seconds.
 """
 
 import asyncio
+from collections.abc import Coroutine
 from types import SimpleNamespace
 
 import pytest
 
-from synod.agent.local import unit_monitor
+from synod.agent.local import device_waits, unit_monitor
 from synod.base.errors import StorageError
 from synod.base.ids import UnitName
 from synod.engine.protocol.events import Event, GateQueued, SpecsLoaded
-from synod.model.unit_state import LocalUnit
+from synod.host.systemd.jobs import JobResult
+from synod.model.unit_state import LocalUnit, gate_of
 
 DB = UnitName("db.service")
 
@@ -131,3 +133,33 @@ async def test_the_units_are_reported_although_no_drop_in_can_be_written() -> No
     await monitor._read_changes()
     assert [type(event) for event in events] == [SpecsLoaded]
     assert texts == ["Cannot update the drop-ins, retrying: No space left on device"]
+
+
+class Devices(Bus):
+    """PID 1 lists one device, and counts how often. No other job waits for that device."""
+
+    def __init__(self) -> None:
+        self.job_type, self.lists = "", 0
+
+    async def call(self, *, member: str, **_: object) -> SimpleNamespace:
+        if member != "ListUnitsByPatterns":
+            return await super().call()
+        self.lists += 1
+        job = (7 if self.job_type else 0, self.job_type, "/")
+        return SimpleNamespace(body=[[("dev-sdb.device", "", "loaded", "inactive", "dead", "", "/", *job)]])
+
+
+@pytest.mark.parametrize(("job_type", "lists"), [("", 1), ("start", 2)])
+async def test_a_gate_makes_pid1_list_the_devices_only_while_one_is_awaited(
+    monkeypatch: pytest.MonkeyPatch, job_type: str, lists: int
+) -> None:
+    """A machine can have thousands of devices, and each start of an exclusive unit ends a gate."""
+    searches, bus = list[Coroutine[None, None, None]](), Devices()
+    monkeypatch.setattr(device_waits, "spawn", searches.append)
+    home = unit_monitor.UnitMonitor(bus, Generated(), None, None, lambda _: None, {})  # type: ignore[arg-type]
+    bus.job_type = job_type
+    home.on_job_new(UnitName("dev-sdb.device"))
+    await searches.pop()
+    home.on_job_removed(JobResult(job_id=8, unit=gate_of(DB), result="done"))
+    await asyncio.gather(*searches)
+    assert bus.lists == lists

@@ -36,9 +36,16 @@ class DeviceWaits:
     def __init__(self, manager: Manager) -> None:
         self._manager = manager
         self._is_due = self._is_searching = False
+        self._was_awaited = True
+        """Whether a device had a start job at the last search, or that is not known."""
+
+    def on_gate_ended(self) -> None:
+        """Search again, because the gate may have refused a unit that waits for a device."""
+        if self._was_awaited or self._is_searching:
+            self.review()
 
     def review(self) -> None:
-        """Search in the background. Call this when a device gets a job, or the job of a gate ends."""
+        """Search in the background. Call this when a device gets a job, or if that may have been missed."""
         self._is_due = True
         if not self._is_searching:
             self._is_searching = True
@@ -47,12 +54,15 @@ class DeviceWaits:
     async def _search(self) -> None:
         while self._is_due:
             await asyncio.sleep(PAUSE_SEC)
-            self._is_due = False
+            self._is_due, self._was_awaited = False, True
             try:
-                for device in await self._manager.list_units(["*.device"]):
-                    if device.job_type == "start":
-                        with suppress(CallError):  # the job has ended meanwhile
-                            await self._end_if_needless(device.unit, device.job_id)
+                awaited = [
+                    one for one in await self._manager.list_units(["*.device"]) if one.job_type == "start"
+                ]
+                self._was_awaited = bool(awaited)
+                for device in awaited:
+                    with suppress(CallError):  # the job has ended meanwhile
+                        await self._end_if_needless(device.unit, device.job_id)
             except SynodError as error:
                 _logger.warning("Cannot look for starts that wait for a device: %s", error)
         self._is_searching = False

@@ -315,7 +315,7 @@ class UnitMonitor:
         if job.result == "done" and job.unit in self._watched:
             self.job_done(job.unit)
         if job.unit.startswith("synod-gate@"):
-            self._device_waits.review()
+            self._device_waits.on_gate_ended()
 
     def on_reloading(self, is_reloading: bool) -> None:
         """Read the annotations when a reload has ended."""
