@@ -24,6 +24,11 @@ def test_a_wrong_word(root: object, synodctl: Synodctl, words: str, end: str) ->
     assert (ran.status, ran.err.count("\n"), ran.err.endswith(f"{end}\n")) == (2, 1, True)
 
 
+def test_a_question_gets_no_suggestion_that_changes_something(synodctl: Synodctl) -> None:
+    ran = synodctl("is-enabled", "nginx")
+    assert (ran.status, "enable?" in ran.err, "disable?" in ran.err) == (2, False, False)
+
+
 @pytest.mark.parametrize(
     ("words", "name", "suggestion"),
     [

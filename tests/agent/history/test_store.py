@@ -78,6 +78,15 @@ def test_an_outage_is_reported_with_its_stops(tmp_path: Path, query: Query, has_
     assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(10 * SEC, 40 * SEC)] * has_late_stop
 
 
+@pytest.mark.parametrize(("lost_usec", "is_outage"), [(SEC - 1, False), (SEC, True)])
+def test_an_election_within_a_second_is_no_outage(tmp_path: Path, lost_usec: int, is_outage: bool) -> None:
+    store = Store(tmp_path / "a")
+    store.add([replace(record(5, 40 * SEC - lost_usec, observer="a"), kind="quorum-lost")], [], 0)
+    store.add([replace(record(6, 40 * SEC, observer="a"), kind="leader-changed")], [], 0)
+    store.add([replace(record(7, 41 * SEC, unit="db"), kind="unit-stopped")], [], 0)
+    assert bool(store.find(Query()).outages) == is_outage
+
+
 @pytest.mark.parametrize("committed_sec", [8, 20])
 def test_a_minority_without_a_quorum_is_no_outage(tmp_path: Path, committed_sec: int) -> None:
     assert quorum_loss(tmp_path / "a", committed_sec).find(Query()).outages == []
