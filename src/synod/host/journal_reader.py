@@ -5,6 +5,7 @@ The output of units and of resource agents may contain secrets, so only read_uni
 Source: journalctl(1), systemd.journal-fields(7).
 """
 
+import json
 import subprocess
 from collections.abc import Sequence
 from typing import Final
@@ -27,6 +28,11 @@ SERVICES: Final = (
 )
 _QUOTES_A_FILE: Final = b'"CONFIG_FILE"'
 """PID 1's complaints about a line of a unit file have this field, and may repeat the line."""
+_EXPLAINED_BY_KERNEL: Final = (".mount", ".swap")
+"""mount(2) and swapon(2) return only an error number. The kernel logs the reason, and names no unit."""
+_KERNEL_LINES: Final = 5
+_KERNEL_DELAY_USEC: Final = USEC_PER_SEC // 2
+"""journald dates an entry when it reads it, and it may read the kernel's after that of PID 1."""
 _UNIT_LOG_FIELDS: Final = (
     "MESSAGE",
     "MESSAGE_ID",
@@ -59,16 +65,42 @@ def read_entries(since: int, until: int, units: Sequence[str]) -> bytes:
 def read_unit_log(unit: str, since: int, until: int, lines: int, cursor: str) -> bytes:
     """Return the entries of ``journalctl --unit`` as read_entries() does. Blocks, and raises SynodError.
 
-    They include those of the unit's health check.
+    They include those of the unit's health check, and the kernel's errors during the last failure of a mount
+    or a swap.
     These are the last ``lines`` of the period or, with a cursor, the first ones from that entry on.
     A field of more than 4,096 bytes is null.
     """
-    argv = ["journalctl", "--quiet", "--output=json", f"--output-fields={','.join(_UNIT_LOG_FIELDS)}"]
-    argv += [f"--unit={unit}", f"--unit={health_check_of(UnitName(unit))}", f"--lines={lines}"]
+    argv = [f"--unit={unit}", f"--unit={health_check_of(UnitName(unit))}", f"--lines={lines}"]
     if cursor:
-        return run_at_low_priority([*argv, f"--cursor={cursor}"], READ_SEC)
-    found = run_at_low_priority([*argv, "--reverse", *_period(since, until)], READ_SEC)
-    return b"".join(reversed(found.splitlines(keepends=True)))
+        found = _read_log([*argv, f"--cursor={cursor}"])
+    else:
+        found = _read_log([*argv, "--reverse", *_period(since, until)])[::-1]
+    return b"".join(_with_kernel_errors(found) if unit.endswith(_EXPLAINED_BY_KERNEL) else found)
+
+
+def _read_log(options: Sequence[str]) -> list[bytes]:
+    argv = ["journalctl", "--quiet", "--output=json", f"--output-fields={','.join(_UNIT_LOG_FIELDS)}"]
+    return run_at_low_priority([*argv, *options], READ_SEC).splitlines(keepends=True)
+
+
+def _with_kernel_errors(lines: list[bytes]) -> list[bytes]:
+    """Insert the kernel's last errors and warnings during the last failed run, before that run's result."""
+    entries = [json.loads(line) for line in lines]
+    runs = [one.get("INVOCATION_ID") if one.get("_PID") == "1" else None for one in entries]
+    failed = [place for place, one in enumerate(entries) if runs[place] and "UNIT_RESULT" in one]
+    if not failed:
+        return lines
+    # A start that the start limit refuses repeats the result of the same run.
+    begin = runs.index(runs[failed[-1]])
+    end = next(place for place in failed if place >= begin)
+    if begin == end:  # a reader that continues at this entry has got the errors before
+        return lines
+    since, until = (int(entries[place]["__REALTIME_TIMESTAMP"]) for place in (begin, end))
+    period = [f"--since=@{since}us", f"--until=@{until + _KERNEL_DELAY_USEC}us"]
+    errors = _read_log(
+        [*period, "--reverse", f"--lines={_KERNEL_LINES}", "--priority=4", "_TRANSPORT=kernel"]
+    )
+    return [*lines[:end], *reversed(errors), *lines[end:]]
 
 
 def _period(since: int, until: int) -> list[str]:

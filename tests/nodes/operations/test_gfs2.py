@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """examples/gfs2 works as written, and keeps its locks through restarts and failures."""
 
+import contextlib
+from collections.abc import Iterator
+
 import pytest
 
 from harness import gfs2
@@ -17,6 +20,8 @@ with open(sys.argv[1], "a") as file:
     time.sleep(float(sys.argv[3]))
 """
 KINDS = ("flock", "lockf")
+LOCKSPACES = "/sys/kernel/dlm"
+SPARE = {"mnt.mount": f"[Mount]\nWhat={SHARED_DISKS[1]}\nWhere=/mnt\nType=gfs2\n[X-Synod]\nInstances=all\n"}
 
 
 @pytest.fixture(scope="module")
@@ -117,11 +122,11 @@ def test_a_plain_disk_is_left_in_order_for_rescue_mode_and_for_a_shutdown(shared
     disk, mount = SHARED_DISKS[1], "mnt.mount"
     shared.ok("node1", "mkfs.gfs2", "-O", "-t", "shop:plain", "-j", "3", disk)
     shared.everywhere("blockdev", "--flushbufs", disk)
-    with shared.units({mount: f"[Mount]\nWhat={disk}\nWhere=/mnt\nType=gfs2\n[X-Synod]\nInstances=all\n"}):
+    with shared.units(SPARE):
         shared.ok("node1", "synodctl", "start", "--wait", mount)
         shared.wait(lambda: shared.active(mount) == list(NODES), "all nodes have mounted")
         shared.ok("node2", "systemctl", "--no-block", "rescue")
-        shared.wait(lambda: not shared.ok("node2", "ls", "/sys/kernel/dlm"), "node2 has no lockspace")
+        shared.wait(lambda: not shared.ok("node2", "ls", LOCKSPACES), "node2 has no lockspace")
         shared.wait(lambda: "node2" not in shared.armed(), "its watchdog is disarmed")
         shared.ok("node2", "systemctl", "--no-block", "default")
         shared.wait(lambda: shared.active(mount) == list(NODES), "node2 is back")
@@ -139,30 +144,47 @@ def test_a_plain_disk_is_left_in_order_for_rescue_mode_and_for_a_shutdown(shared
     gfs2.follow(shared, "Start")
 
 
-@pytest.mark.parametrize(
-    ("table", "journals", "reason"),
-    [("other:spare", "2", "does not match"), ("shop:spare", "1", "there are only 1 journals")],
-)
-def test_a_wrong_file_system_is_refused(shared: Cluster, table: str, journals: str, reason: str) -> None:
-    disk = SHARED_DISKS[1]
-    shared.ok("node1", "mkfs.gfs2", "-O", "-t", table, "-j", journals, disk)
-    shared.run("node1", "mount", disk, "/mnt")
-    second = shared.run("node2", "sh", "-c", f"blockdev --flushbufs {disk}; mount {disk} /mnt")
-    shared.run("node1", "sh", "-c", "sleep 2; mountpoint -q /mnt && touch /mnt/unblocked; umount /mnt")
-    assert second.returncode
-    assert reason in shared.ok("node2", "dmesg")
+def checksum(cluster: Cluster) -> str:
+    return cluster.ok("node3", "sh", "-c", f"dd if={SHARED_DISKS[1]} iflag=direct bs=1M status=none | cksum")
+
+
+@contextlib.contextmanager
+def refused(cluster: Cluster, reason: str) -> Iterator[None]:
+    """Mount the spare disk on all nodes, and wait until one command tells why that has failed."""
+    cluster.everywhere("blockdev", "--flushbufs", SHARED_DISKS[1])
+    with cluster.units(SPARE):
+        cluster.run("node1", "synodctl", "start", *SPARE)
+        cluster.wait(
+            lambda: reason in cluster.run("node3", "synodctl", "status", *SPARE).stdout, "it says why"
+        )
+        yield
+    cluster.wait(
+        lambda: not any("spare" in cluster.ok(one, "ls", LOCKSPACES) for one in NODES), "all have left"
+    )
+
+
+def test_the_file_system_of_another_cluster_is_refused_and_not_written(shared: Cluster) -> None:
+    shared.ok("node1", "mkfs.gfs2", "-O", "-t", "other:spare", "-j", "3", SHARED_DISKS[1])
+    before = checksum(shared)
+    with refused(shared, "does not match"):
+        assert not shared.active(*SPARE)
+    assert checksum(shared) == before
+
+
+def test_a_node_without_a_journal_is_refused_and_blocks_no_other(shared: Cluster) -> None:
+    shared.ok("node1", "mkfs.gfs2", "-O", "-t", "shop:spare", "-j", "1", SHARED_DISKS[1])
+    with refused(shared, "there are only 1 journals"):
+        shared.wait(lambda: shared.active(*SPARE), "a node has mounted")
+        (node,) = shared.active(*SPARE)
+        shared.ok(node, "sh", "-c", "touch /mnt/unblocked && sync /mnt/unblocked", timeout=60)
 
 
 def test_the_file_system_is_intact_and_no_node_stays_under_its_lease(shared: Cluster) -> None:
     gfs2.follow(shared, "Stop")
-    shared.wait(lambda: not any(shared.ok(node, "ls", "/sys/kernel/dlm") for node in NODES), "no lockspace")
+    shared.wait(lambda: not any(shared.ok(node, "ls", LOCKSPACES) for node in NODES), "no lockspace")
     shared.wait(lambda: not shared.armed(), "the watchdogs are disarmed")
     gfs2.activate(shared, "node1")
     shared.ok("node1", "fsck.gfs2", "-n", "/dev/shared/data")
-
-
-def checksum(cluster: Cluster) -> str:
-    return cluster.ok("node3", "sh", "-c", f"dd if={SHARED_DISKS[1]} iflag=direct bs=1M status=none | cksum")
 
 
 def test_a_mount_without_a_quorum_fails_and_writes_nothing(shared: Cluster) -> None:
