@@ -2,10 +2,12 @@
 """libexec/synod-wait: the protocol of early/wait.py, against scripted agents on a real socket."""
 
 import contextlib
+import itertools
 import shutil
 import socket
 import subprocess
 import threading
+from concurrent import futures
 from pathlib import Path
 
 import pytest
@@ -280,6 +282,25 @@ def test_after_the_boot_it_waits_for_the_agent(wait, tmp_path, verb, monkeypatch
     assert status == 4
     assert elapsed > 300
     agents[0].join()
+
+
+@pytest.mark.parametrize("verb", ["place", "want"])
+def test_a_request_that_outlasts_the_boot_is_not_repeated(tmp_path, verb, monkeypatch):
+    """The agent took the second call of an await for an administrator's start, which undid a stop."""
+    monkeypatch.setenv("SYNOD_ROOT", str(tmp_path))
+    monkeypatch.setattr(module, "BOOT_SEC", 0.05)
+    (tmp_path / "run/synod").mkdir(parents=True)
+    with socket.socket(socket.AF_UNIX) as listener, futures.ThreadPoolExecutor() as pool:
+        listener.settimeout(20)
+        listener.bind(str(tmp_path / "run/synod/agent.sock"))
+        listener.listen()
+        client = module.Client(verb, "db.service")
+        client.is_booted = itertools.chain([False], itertools.repeat(True)).__next__
+        status = pool.submit(client.ask)
+        with listener.accept()[0] as stream:
+            assert not futures.wait([status], timeout=0.5).done
+            stream.sendall(b"exit 4\n")
+            assert status.result(20) == 4
 
 
 def test_an_agent_that_answered_once_gives_new_time(wait, tmp_path):

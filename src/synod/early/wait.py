@@ -121,13 +121,23 @@ class Client:
         try:
             with Connection(request.encode(), timeout_sec) as agent:
                 while True:
-                    for line in agent.receive(LINE_BYTES_MAX):
+                    for line in self.receive(agent):
                         self.last_contact = monotonic()
                         status = self.obey(line.decode("utf-8", "replace"))
                         if status is not None:
                             return status
         except OSError:
             return None
+
+    def receive(self, agent: Connection) -> list[bytes]:
+        """Return the agent's next lines, which may be none. Raises OSError."""
+        try:
+            return agent.receive(LINE_BYTES_MAX)
+        except TimeoutError:
+            # The boot has ended since the request. A second call would count as an administrator's start.
+            if DEADLINES_SEC[self.verb] is None and self.is_booted():
+                return []
+            raise
 
     def obey(self, line: str) -> int | None:
         """Handle the agent's line; return the exit status if it is the last. Raises OSError if invalid."""

@@ -4,12 +4,13 @@
 import pytest
 
 from simtest.world import CheckedWorld
+from synod.base.ids import UnitName
 from synod.engine.dependencies.mirrors import LINGER_USEC
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.unit_state import bound_of, mirror_of
 from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import UP
-from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 
 def running(key: str) -> CheckedWorld:
@@ -301,3 +302,48 @@ def test_no_boot_undoes_the_stop_of_a_provider(keys: str, reading_usec: int) -> 
     world.run(20 * SEC)
     assert [where(world, name) for name in ("db", "cache", "web")] == ["", "", ""]
     assert not machine.services.is_active(bound_of(u("db")))
+
+
+def booting_with_late_await(key: str, reading_usec: int) -> CheckedWorld:
+    """Return a cluster in which web and db are stopped, and b boots. Its await calls after that boot."""
+    world = cluster(on("db", "a"), on("web", "b", instances=None, **{key: "db"}))
+    world.run(3 * SEC)
+    for name in "web", "db":
+        assert synodctl(world, "a", StopUnits(unit=u(name), is_waiting=True)).status == 0
+    machine, ask = world["b"], world["b"].ask
+    machine.enabled, machine.files.reading_usec = [u("web")], reading_usec
+    machine.ask = lambda waiter: world.clock.after(  # type: ignore[method-assign]
+        2 * SEC if waiter.verb == "want" else 0, lambda: ask(waiter)
+    )
+    machine.power_cut()
+    machine.power_on()
+    return world
+
+
+@pytest.mark.parametrize("key", ["wants", "requires"])
+@pytest.mark.parametrize("reading_usec", [0, 5 * SEC])
+@pytest.mark.parametrize("has_quorum", [False, True])
+def test_a_late_await_of_the_boot_neither_waits_nor_fails(
+    key: str, reading_usec: int, has_quorum: bool
+) -> None:
+    world = booting_with_late_await(key, reading_usec)
+    if not has_quorum:
+        world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(10 * SEC)
+    helper = world["b"].services.show(UnitName("synod-await@db.service.service"))
+    assert (helper.active, helper.job) == ("inactive", "")
+    world.network.heal_all()
+    world.run(20 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "")
+    assert systemctl(world, "b", "start", "web").status == 0
+    becomes(world, lambda: where(world, "db") == "a", "a start pulls db in")
+
+
+@pytest.mark.parametrize("delay_usec", [1000 * MSEC, 1500 * MSEC, 1900 * MSEC])
+def test_a_start_that_joins_a_late_await_of_the_boot_gets_its_provider(delay_usec: int) -> None:
+    world = booting_with_late_await("requires", 0)
+    behave(world, "db", start_usec=5 * SEC)
+    world.run(delay_usec)
+    assert systemctl(world, "b", "start", "web").status == 0
+    world.run(10 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("a", "b")

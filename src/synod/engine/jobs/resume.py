@@ -90,7 +90,7 @@ class Resumption:
             is_another = saved.deadline <= self._view.now and bool(self._view.observed(unit).job)
             if (saved.is_committed or saved.request_index <= row.revision) and not is_another:
                 self._committed[unit] = saved.request_index if saved.is_committed else row.revision
-                self._stale_awaits.inherit(unit)
+                self._stale_awaits.inherit(unit, is_of_boot=False)
             else:
                 self._end(unit)  # a repeated request is treated as new
         for unit in [unit for unit in self._committed if not self._view.observed(unit).job]:

@@ -176,8 +176,23 @@ class StartRequests:
         """Whether the boot has caused a request. It would otherwise undo an administrator's stop."""
         if not self._view.is_booting and self._view.now > self._booted_at + LATE_GATE_USEC:
             self._boot_gates.clear()
-        is_left = isinstance(request, GateRequest) and request.unit in self._boot_gates
+        if isinstance(request, GateRequest):
+            return self._view.is_booting or request.unit in self._boot_gates
+        is_left = self.stale_awaits.is_of_boot(request.unit) and not self._may_be_joined(request.unit)
         return self._view.is_booting or is_left
+
+    def _may_be_joined(self, provider: UnitName) -> bool:
+        """Whether a later start may depend on the job of a provider's await, and so on a true reply."""
+        view = self._view
+        if any(isinstance(one, PendingGate) for one in self.waiters.waiting.values()):
+            return True
+        users = (one for one in view.specs.values() if provider in one.awaited)
+        # A start through an open gate is observed late. That must not let a unit run without what it needs.
+        return any(
+            provider in one.needed or view.observed(one.unit).job or view.jobs.is_being_started(one.unit)
+            for one in users
+            if view.may_be_starting(one.unit)
+        )
 
     def _needs_no_lease(self, unit: UnitName) -> bool:
         """Whether a unit's gate is open, and its start must not wait for a quorum."""
@@ -300,7 +315,10 @@ class StartRequests:
             if not is_passing and not (view.is_current and view.row(unit).desired is Desired.STOPPED):
                 self._per_node.wanted_at_boot(unit)
             self._boot.add(request.unit)
-            self.stale_awaits.inherit(request.unit)  # without After=, the boot does not wait for them
+            # Without After=, the boot does not wait for the unit's awaits.
+            self.stale_awaits.inherit(request.unit, is_of_boot=True)
+        elif not self._view.is_booting:
+            self.stale_awaits.take(request.unit)
         self.waiters.reply(client, ExitStatus.SUCCESS, "start deferred until the cluster's log is available")
 
     # Results
