@@ -123,19 +123,19 @@ def test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back(cluste
 
 
 def test_a_boot_without_a_quorum_finishes_and_undoes_no_stop(cluster: Cluster) -> None:
-    """Nothing is ordered after the await for db, so it calls when multi-user.target has been reached."""
+    """Nothing is ordered after the await for cache, so it calls when multi-user.target has been reached."""
     late = {"synod-await@.service.d/late.conf": "[Service]\nExecStartPre=/bin/sleep 2\n"}
-    web = f"[X-Synod]\nInstances=all\nWants=db.service\n{SERVICE}{INSTALL}"
-    with cluster.units({"db.service": f"[X-Synod]\n{SERVICE}", "web.service": web, **late}):
-        cluster.ok("node1", "systemctl", "enable", "web.service")
-        cluster.ok("node1", "synodctl", "stop", "--wait", "web.service", "db.service")
+    site = f"[X-Synod]\nInstances=all\nWants=cache.service\n{SERVICE}{INSTALL}"
+    with cluster.units({"cache.service": f"[X-Synod]\n{SERVICE}", "site.service": site, **late}):
+        cluster.ok("node1", "systemctl", "enable", "site.service")
+        cluster.ok("node1", "synodctl", "stop", "--wait", "site.service", "cache.service")
         for node in NODES:
             cluster.lab.kill(node)
         boot(cluster, "node1")
         assert cluster.ok("node1", "systemctl", "is-system-running") == "running"
         boot(cluster, "node2", "node3")
         cluster.settle()
-        cluster.stays(lambda: not cluster.active("db.service"), "db stays stopped", 2)
+        cluster.stays(lambda: not cluster.active("cache.service"), "it stays stopped", 2)
 
 
 def test_a_boot_without_an_agent_ends_and_starts_nothing(cluster: Cluster) -> None:
