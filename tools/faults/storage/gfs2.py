@@ -32,7 +32,8 @@ _UNCORRECTED: Final = 4
 _STATFS: Final = re.compile(r"The statfs file is wrong:.*?The statfs file was not fixed\.", re.DOTALL)
 _PROGRESS: Final = re.compile(
     r"Initializing fsck|Validating resource group index\.|Level 1 resource group check: .*|"
-    r"\(level 1 passed\)|Starting \w+|Reconciling bitmaps\.|\w+ completed in [\d.]+s|fsck\.gfs2 complete"
+    r"\(level 1 passed\)|Starting \w+|Reconciling bitmaps\.|\w+ completed in [\d.]+s|fsck\.gfs2 complete|"
+    r"\d+ percent complete\."
 )
 _POLL_SEC: Final = 0.1
 

@@ -13,6 +13,7 @@ DRIFT = "The statfs file is wrong:\n\nfree: 1 (0x1)\nfree: 5 (0x5)\nThe statfs f
     ("status", "output", "expected"),
     [
         (0, PASS, []),
+        (0, f"{PASS}\r2 percent complete.\r", []),
         (4, PASS + DRIFT, []),
         (4, f"{PASS}Block 7 is wrong.\n{DRIFT}", ["Block 7 is wrong."]),
         (4, PASS, ["exit status 4"]),
