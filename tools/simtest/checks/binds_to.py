@@ -17,12 +17,16 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.protocol.effects import Effect
 from synod.model.commands import NodeState
+from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.state import ClusterState
 from synod.sim.clock import Clock
 from synod.sim.machine.machine import Machine
 
 BOUND_USEC: Final = 9 * USEC_PER_SEC
-"""The time to detect a loss, commit it, and enqueue the unit's stop job. The job itself may take longer."""
+"""The time to detect a loss, commit it, and enqueue the unit's stop job. The job itself may take longer.
+
+The detection grows with the lease. So the bound grows by as much as the longest lease exceeds the default.
+"""
 
 _Index = dict[UnitName, list[tuple[UnitName, UnitName]]]
 """For each unit, the pairs of a unit and its BindsTo= provider in which it appears."""
@@ -114,8 +118,12 @@ class BindsToChecker(Checker):
                 or self._lacks_pid1(machine, binding)
             ):
                 self._orphans[binding] = now
-            elif is_here and max(since, self._knowing_since[name]) + BOUND_USEC < now:
+            elif is_here and max(since, self._knowing_since[name]) + self._bound() < now:
                 self._require_stop_job(machine, binding)
+
+    def _bound(self) -> int:
+        longest = max(lease for one in self._machines.values() for lease in one.leases)
+        return BOUND_USEC + max(0, longest - DEFAULT_LEASE_USEC)
 
     def _lacks_pid1(self, machine: Machine, binding: _Binding) -> bool:
         """Whether no agent can read the provider's end, or request the unit's stop job."""
