@@ -6,6 +6,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share
 from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.spec import Share
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -113,3 +114,18 @@ def test_a_stop_of_all_instances_reaches_the_dependent_before_any_of_them(
         world.synodctl(leader.name, StopUnits(unit=u(name), is_waiting=False))
     becomes(world, lambda: where(world, "db") == "", "all have stopped")
     assert order.index("role inactive") < order.index("db deactivating"), order.lines
+
+
+@pytest.mark.parametrize("node", ["a", "c"])
+def test_a_unit_bound_to_two_instances_is_stopped_together_with_them(node: str) -> None:
+    """Seed 730143: the lack of an instance and the unit's own stop queued it again and again in one step."""
+    shares = (Share(unit=u("db"), count=2),)
+    web = spec("web", instances=None, binds_to="db", after="db", shares=shares)
+    world = cluster(on("db", "a", "b", instances=2), web)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.run(2 * SEC)
+    for name in "db", "web":
+        world.synodctl(node, StopUnits(unit=u(name), is_waiting=False))
+    world.run(5 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "")

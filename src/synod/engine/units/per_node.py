@@ -308,7 +308,8 @@ class PerNodeController:
             self._gates.close(unit)  # a start may have passed the gate and not be observed yet
         elif is_stopped:
             self._handled[unit] = row.revision
-            self._view.outbox.enqueue([unit])
+            if row.revision > handled:  # the stop of a provider can bring the unit here in every round
+                self._view.outbox.enqueue([unit])
             self._barriers.forget_stopped_by(unit)
             self.forget(unit)
             self._closed.pop(unit, None)  # a start job that this stop cancels would look skipped
