@@ -25,7 +25,7 @@ from synod.sim.machine.machine import Machine
 BOUND_USEC: Final = 9 * USEC_PER_SEC
 """The time to detect a loss, commit it, and enqueue the unit's stop job. The job itself may take longer.
 
-The detection grows with the lease. So the bound grows by as much as the longest lease exceeds the default.
+The detection grows by at most three fifths of what a lease adds to the default, and so does the bound.
 """
 
 _Index = dict[UnitName, list[tuple[UnitName, UnitName]]]
@@ -123,7 +123,7 @@ class BindsToChecker(Checker):
 
     def _bound(self) -> int:
         longest = max(lease for one in self._machines.values() for lease in one.leases)
-        return BOUND_USEC + max(0, longest - DEFAULT_LEASE_USEC)
+        return BOUND_USEC + max(0, longest - DEFAULT_LEASE_USEC) * 3 // 5
 
     def _lacks_pid1(self, machine: Machine, binding: _Binding) -> bool:
         """Whether no agent can read the provider's end, or request the unit's stop job."""
