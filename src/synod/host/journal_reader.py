@@ -93,7 +93,7 @@ def _with_kernel_errors(lines: list[bytes]) -> list[bytes]:
     # A start that the start limit refuses repeats the result of the same run.
     begin = runs.index(runs[failed[-1]])
     end = next(place for place in failed if place >= begin)
-    if begin == end:  # a reader that continues at this entry has got the errors before
+    if begin == end:  # the cursor is at the result, so the caller has the errors already
         return lines
     since, until = (int(entries[place]["__REALTIME_TIMESTAMP"]) for place in (begin, end))
     period = [f"--since=@{since}us", f"--until=@{until + _KERNEL_DELAY_USEC}us"]

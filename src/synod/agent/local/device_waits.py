@@ -37,7 +37,7 @@ class DeviceWaits:
         self._manager = manager
         self._is_due = self._is_searching = False
         self._was_awaited = True
-        """Whether a device had a start job at the last search, or that is not known."""
+        """False if the last search found no device with a start job."""
 
     def on_gate_ended(self) -> None:
         """Search again, because the gate may have refused a unit that waits for a device."""

@@ -35,9 +35,9 @@ class StaleAwaits:
         self._targets: dict[UnitName, UnitName] = {}
         """For each provider, the target that pulls in its await."""
         self._of_boot: set[UnitName] = set()
-        """Those of these providers whose await the boot has pulled in."""
+        """The providers in ``_targets`` whose await was pulled in by the boot."""
         self._unread: dict[UnitName, bool] = {}
-        """Inherited starts whose providers are not known yet, and whether each is of the boot.
+        """Inherited starts whose providers are not known yet, and whether the boot has made each.
 
         Until the providers are known, any await may be theirs.
         """

@@ -182,7 +182,7 @@ class StartRequests:
         return self._view.is_booting or is_left
 
     def _may_be_joined(self, provider: UnitName) -> bool:
-        """Whether a later start may depend on the job of a provider's await, and so on a true reply."""
+        """Whether a start after the boot may wait for a provider's await, which must then not end early."""
         view = self._view
         if any(isinstance(one, PendingGate) for one in self.waiters.waiting.values()):
             return True

@@ -308,7 +308,7 @@ class PerNodeController:
             self._gates.close(unit)  # a start may have passed the gate and not be observed yet
         elif is_stopped:
             self._handled[unit] = row.revision
-            if row.revision > handled:  # the stop of a provider can bring the unit here in every round
+            if row.revision > handled:  # otherwise a missing provider would queue the unit for ever
                 self._view.outbox.enqueue([unit])
             self._barriers.forget_stopped_by(unit)
             self.forget(unit)
