@@ -6,6 +6,7 @@ queries the database once more, which succeeds only if the database is stopped a
 reports readiness as described in sd_notify(3).
 """
 
+import functools
 import os
 import signal
 import socket
@@ -38,15 +39,27 @@ class Window(BaseHTTPRequestHandler):
         """Keep the journal for what matters."""
 
 
-def stock() -> list[tuple[str, int]]:
-    """Ask PostgreSQL."""
+@functools.cache
+def database() -> psycopg2.extensions.connection:
+    """Return the connection that all requests share.
+
+    A connection for each request starts twenty server processes a second. A small host
+    has no processor time for them while two agents start.
+    """
     connection = psycopg2.connect("")
+    connection.autocommit = True
+    return connection
+
+
+def stock() -> list[tuple[str, int]]:
+    """Ask PostgreSQL. After an error, the next call connects again."""
     try:
-        with connection.cursor() as cursor:
+        with database().cursor() as cursor:
             cursor.execute("SELECT name, count FROM item ORDER BY name")
             return list(cursor.fetchall())
-    finally:
-        connection.close()
+    except psycopg2.Error:
+        database.cache_clear()
+        raise
 
 
 def notify(state: str) -> None:
