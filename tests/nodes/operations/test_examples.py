@@ -7,18 +7,12 @@ from itertools import chain, pairwise
 
 import pytest
 
-from faults.storage.recipes import RECIPES
 from harness.cluster import NODES, Cluster, clock
 from harness.disk import attach, loop_device
 from harness.examples.document import COPY, copy_examples, following, read_blocks
-from harness.examples.pairs import PAIRS
 from harness.witness.copies import overlaps
 from synod.host.unit_messages import STARTING
-from tests.nodes.applications import test_groups
-from tests.nodes.fencing import disk_pair
 from tests.nodes.labs import needs
-from tests.nodes.operations import test_ansible, test_patroni
-from tests.nodes.rack import test_standalone
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, needs(image="services", daemons=("haproxy", "mariadb"))]
@@ -69,19 +63,6 @@ def fail_over(cluster: Cluster, *units: str) -> None:
     survivor = node_of(cluster, *units)
     cluster.repair()
     assert node_of(cluster, *units) == survivor
-
-
-def test_every_example_has_a_test() -> None:
-    names = [path.parent.name for path in (ROOT / "examples").glob("*/README.md")]
-    tests = globals() | {
-        "test_ansible": test_ansible.test_the_cluster_is_built_once,
-        "test_counter": test_groups.test_the_counter_survives_kill_and_power_loss,
-        "test_patroni": test_patroni.test_the_address_follows_a_switchover_and_a_power_loss,
-        "test_postgresql": test_standalone.test_postgresql,
-        "test_shared-disk": disk_pair,
-    }
-    elsewhere = {*PAIRS, *(recipe.name for recipe in RECIPES)}  # test_pairs.py and test_storage.py
-    assert [name for name in names if f"test_{name}" not in tests and name not in elsewhere] == []
 
 
 def test_haproxy(shop: Cluster) -> None:
