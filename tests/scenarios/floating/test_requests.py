@@ -135,7 +135,7 @@ def test_a_crashed_unit_restarts_in_place_and_takes_its_group_away_at_the_limit(
     assert world["a"].services.runs(u(VIP)) == 1
     world["a"].services.crash(u("proxy"))
     becomes(world, lambda: serving(world) in ("b", "c"), "the group moves", SEC)
-    assert "proxy.service has crashed 3 times on a" in problems(world)
+    assert "proxy.service has failed 3 times on a" in problems(world)
     stays(world, serving(world), 70 * SEC)
 
 

@@ -236,7 +236,7 @@ def test_repeated_crashes_are_counted_in_the_reason() -> None:
     for _ in range(2):
         world["b"].services.crash(u("db"))
         world.run(SEC)
-    assert reason(world, "db") == "db.service has crashed 2 times on b: result 'exit-code'; it runs on b"
+    assert reason(world, "db") == "db.service has failed 2 times on b: result 'exit-code'; it runs on b"
     assert healths(world, "db") == {"warning"}
 
 

@@ -158,9 +158,7 @@ def _with_failures(summary: str, row: Row, states: States) -> str:
         if one.count > 1 and not one.is_first_start and one.reason != SKIPPED
     ]
     if repeated and len(repeated) == len(failed) and summary.startswith(f"{row.unit} "):
-        return (
-            f"{row.unit} has crashed {', '.join(repeated)}: {causes}; {summary.replace(row.unit, 'it', 1)}"
-        )
+        return f"{row.unit} has failed {', '.join(repeated)}: {causes}; {summary.replace(row.unit, 'it', 1)}"
     is_new = any(one.reason not in summary for one in row.fail_counts.values())
     return f"{summary}; it has failed {where}{f': {causes}' if is_new else ''}"
 
