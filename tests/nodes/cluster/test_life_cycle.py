@@ -421,13 +421,15 @@ def test_a_masked_unit_runs_elsewhere(cluster: Cluster) -> None:
 
 
 @WITH_SPARES
-def test_of_two_nodes_the_second_does_not_vote(cluster: Cluster) -> None:
+def test_two_machines_both_vote_and_can_leave(cluster: Cluster) -> None:
     token = cluster.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
     cluster.ok("node5", "synodctl", "join", "node4", "--token", token)
     rows = cluster.ok("node5", "synodctl", "list-nodes", "--no-legend").splitlines()
     assert [row.split()[0] for row in rows] == ["node4", "node5"]
-    roles = {row["name"]: row["role"] for row in cluster.ask("node5", "list-nodes")[1]}
-    assert roles == {"node4": "voter", "node5": "learner"}
+    cluster.wait(
+        lambda: [row["role"] for row in cluster.ask("node5", "list-nodes")[1]] == ["voter", "voter"],
+        "both nodes vote",
+    )
     cluster.ok("node5", "synodctl", "leave")
     cluster.ok("node4", "synodctl", "leave")
     assert cluster.ask("node4", "status")[0] == cluster.ask("node5", "status")[0] == 6
