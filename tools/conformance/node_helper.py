@@ -81,7 +81,7 @@ def states(names):
 
 def journal(since):
     """Return [when, unit, what] for all that systemd said since."""
-    fields = "--output-fields=UNIT,MESSAGE_ID"
+    fields = "--output-fields=UNIT,MESSAGE_ID,_SOURCE_REALTIME_TIMESTAMP"
     matches = ("MESSAGE_ID=" + message for message in MESSAGES)
     argv = ["journalctl", "-o", "json", "--no-pager", fields, f"--since=@{int(since)}", *matches]
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
@@ -93,7 +93,8 @@ def journal(since):
         elif unit in skipped:
             skipped.remove(unit)
         elif unit:
-            told.append([int(row["__REALTIME_TIMESTAMP"]) / 1e6, unit, what])
+            # The time of sending: each node's journald has a delay of its own.
+            told.append([int(row["_SOURCE_REALTIME_TIMESTAMP"]) / 1e6, unit, what])
     return told
 
 

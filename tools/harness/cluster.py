@@ -29,6 +29,7 @@ from synod.api.methods import METHODS, Method
 from synod.base.errors import NoAgentError, SynodError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.host.unit_messages import stamp
 from synod.lab import cgroup, network, process, remains
 from synod.lab.cluster import Lab
 from synod.lab.process import LabError
@@ -449,11 +450,15 @@ class Cluster:
     # Journals, read inside a running node
 
     def message_times(self, node: str, unit: str, message: str) -> list[float]:
-        """Return when systemd logged a message id for a unit, in seconds of CLOCK_REALTIME."""
+        """Return when systemd sent the messages with an id for a unit, in seconds of CLOCK_REALTIME.
+
+        Each node's journald receives them with a delay of its own, which can reverse the order of two nodes.
+        """
         match = (f"MESSAGE_ID={message}", f"UNIT={unit}")
-        fields = "--output-fields=__REALTIME_TIMESTAMP,UNIT"
+        fields = "--output-fields=_SOURCE_REALTIME_TIMESTAMP"
+        self.ok(node, "journalctl", "--sync")
         text = self.ok(node, "journalctl", "-o", "json", fields, "--no-pager", *match)
-        return [int(entry["__REALTIME_TIMESTAMP"]) / 1e6 for entry in journal.entries(text)]
+        return [stamp(entry) / 1e6 for entry in journal.entries(text)]
 
     def last(self, node: str, unit: str, message: str) -> float:
         """Return the last of ``message_times``."""

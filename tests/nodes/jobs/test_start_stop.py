@@ -23,6 +23,15 @@ def test_start_on_a_third_node_starts_the_provider_first(cluster: Cluster) -> No
     assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
 
 
+def test_a_slow_journal_does_not_change_the_order_that_the_tests_see(cluster: Cluster) -> None:
+    cluster.ok("node1", "systemctl", "kill", "--signal=STOP", "systemd-journald.service")
+    try:
+        cluster.ok("node3", "systemctl", "start", "web.service")
+    finally:
+        cluster.ok("node1", "systemctl", "kill", "--signal=CONT", "systemd-journald.service")
+    assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
+
+
 @BOTH_RELEASES
 def test_start_where_it_belongs(cluster: Cluster) -> None:
     """Its gate waits for the provider, and nothing else does."""
