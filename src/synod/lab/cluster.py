@@ -10,6 +10,7 @@ import os
 import signal
 import socket
 import subprocess
+import threading
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -26,6 +27,7 @@ from synod.lab.state import OUTSIDE
 DIRECTORY = Path("/var/lib/synod-lab")
 _STATE_SEC = 5.0
 _SETTLE_SEC = 10.0
+_CONTINUE_SEC = 0.5
 _BOOTING_MAX = 6
 """How many nodes boot at once. Dozens would share the processors until their start jobs time out."""
 _BOOTED = ("running", "degraded")
@@ -293,6 +295,16 @@ class Lab:
             raise NoSuchObjectError(f"lab '{self.name}' has no node '{node}'; it has {', '.join(nodes)}")
 
 
+def _keep_running(process: subprocess.Popen[str], done: threading.Event) -> None:
+    """Send SIGCONT at intervals until ``done``.
+
+    A node that shuts down stops all its processes for a moment. nsenter(1) suspends itself with its child,
+    and the node's SIGCONT cannot reach it outside the PID namespace.
+    """
+    while not done.wait(_CONTINUE_SEC):
+        process.send_signal(signal.SIGCONT)
+
+
 def _communicate(
     argv: Sequence[str], what: str, timeout: float, stdin: str, *, check: bool
 ) -> subprocess.CompletedProcess[str]:
@@ -306,6 +318,8 @@ def _communicate(
         errors="replace",
         start_new_session=True,
     ) as process:
+        done = threading.Event()
+        threading.Thread(target=_keep_running, args=(process, done), daemon=True).start()
         try:
             stdout, stderr = process.communicate(stdin, timeout=timeout)
         except BaseException as error:
@@ -314,6 +328,8 @@ def _communicate(
             if isinstance(error, subprocess.TimeoutExpired):
                 raise TimedOutError(f"{what} did not end within {timeout:g} s") from error
             raise
+        finally:
+            done.set()
     if check and process.returncode != 0:
         last = (stderr.strip() or stdout.strip() or "no output").splitlines()[-1]
         raise LabError(f"{what} exited with {process.returncode}: {last}")

@@ -92,6 +92,11 @@ def test_exec_ends_what_takes_too_long(lab: Lab) -> None:
     assert eventually(lambda: lab.exec("node1", ("pgrep", "-f", "sleep 987"), check=False).returncode == 1)
 
 
+def test_exec_outlasts_a_pause_of_its_program(lab: Lab) -> None:
+    paused = "(sleep 0.2; kill -CONT $$) & kill -STOP $$; wait; echo done"
+    assert lab.exec("node1", ("sh", "-c", paused), timeout=10).stdout == "done\n"
+
+
 def test_the_outside_is_a_client_on_the_nodes_network(lab: Lab) -> None:
     assert "10.77.0.254/24" in lab.outside(("ip", "-brief", "address")).stdout
     assert lab.exec("node1", ("getent", "hosts", "outside")).stdout.split() == ["10.77.0.254", "outside"]
