@@ -9,7 +9,7 @@ Invariant 1: a provider that nobody has requested is started, and so is one that
     none at all for a unit that such a stop keeps down.
 Invariant 2: a required batch unit that has completed runs again once for each loss of the unit. For a move,
     and in Wants=, only a colocated batch unit does. Others would take the capacity that the unit is moving
-    to, and free it again, endlessly.
+    to, and free it again, endlessly. None in BindsTo= does: its next end would stop the unit again.
 Invariant 3: a required batch unit that has failed runs again only by StartProviders, which follows a pause.
 Invariant 4: apart from invariant 2, no such start stops a unit by Conflicts=.
 
@@ -107,7 +107,7 @@ class Providers:
         spec, is_new = user.spec, self.level >= PROVIDERS_LEVEL
         if spec is None or not provider.is_done or not user.is_wanted or user.grants:
             return False
-        if occasion is Occasion.WAIT or (is_new and user.lacks):
+        if occasion is Occasion.WAIT or (is_new and (user.lacks or provider.unit in spec.binds_to)):
             return False
         is_required, is_colocated = provider.unit in spec.requires, provider.unit in spec.colocate_with
         # A per-node batch unit has already run on the new node.
@@ -149,7 +149,9 @@ class Providers:
             return False
         if provider.is_per_node:
             # An instance that must stay active has a fail count, and its node retries it.
-            is_over = "failed" in provider.observed.groups and not provider.fail_counts
+            # An unclean stop also leaves the state "failed", but no run has failed then.
+            failed = provider.observed.groups.get("failed", ())
+            is_over = any(node not in provider.stopped_on for node in failed) and not provider.fail_counts
             is_over = is_over and not provider.is_seen_alive and not self._has_result(user, provider)
         else:
             is_over = failure is not None and not failure.is_done and not provider.grants

@@ -319,3 +319,16 @@ def test_a_start_that_has_joined_the_work_under_way_is_not_canceled_by_its_end()
     assert systemctl(world, "b", "start", "tables").status == 0
     world.run(SEC)
     assert row(world, "tables").desired is Desired.STARTED
+
+
+def test_it_is_not_done_again_for_a_unit_that_is_bound_to_it() -> None:
+    """Its end stops that unit, whose lost grant had it run again, endlessly (seed 731748)."""
+    world = cluster(
+        on("disk", "a", stops_when_unneeded=True),
+        on("tables", "a", requires="disk", after="disk", stops_when_unneeded=True),
+        spec("web", binds_to="tables", after="disk tables", colocate_with="disk tables"),
+    )
+    behave(world, "tables", is_brief=True, start_usec=300 * MSEC)
+    systemctl(world, "a", "restart", "web")
+    world.run(60 * SEC)
+    assert (runs(world), where(world, "web")) == (1, "")
