@@ -44,6 +44,7 @@ class Judge:
         self._is_attended = is_attended
         self._since: dict[str, int] = {}
         """Since when each demand has stood without a break."""
+        self._failing_stops = 0
 
     def scene(self) -> Scene:
         """Look at the machines."""
@@ -53,6 +54,10 @@ class Judge:
         """List the demands that are not met yet. Raises ViolationError for one whose time has passed."""
         now, found = self._world.clock.now, list(_of_units(scene))
         healths = list(_of_health(scene))
+        before, self._failing_stops = self._failing_stops, scene.failing_stops()
+        if self._failing_stops < before:
+            # A failed stop is a further fault, and an ordered stop may meet several in a row.
+            self._since = {key: since for key, since in self._since.items() if not key.startswith("L2")}
         self._since = {key: self._since.get(key, now) for key in (*found, *(one.key for one in healths))}
         for text in found:
             if now - self._since[text] > RECOVERY_USEC:

@@ -99,6 +99,11 @@ class Scene:
                 if machine.services.is_in_use(unit) and (is_stuck or is_down(machine, unit)):
                     yield unit, f"{unit} has not stopped on {name}"
 
+    def failing_stops(self) -> int:
+        """Count the stops that have yet to fail, on all nodes. Those of a lasting fault are left out."""
+        counts = (self._behaviour(name, unit).stuck for name in self._machines for unit in self.specs)
+        return sum(count for count in counts if count <= _ATTEMPTS_MAX)
+
     def _may_take_over(self) -> bool:
         absent = [name for name in self._machines if name not in self.present]
         count = len(self._machines)
