@@ -9,7 +9,7 @@ Invariant 1: a provider that nobody has requested is started, and so is one that
     none at all for a unit that such a stop keeps down.
 Invariant 2: a required batch unit that has completed runs again once for each loss of the unit. For a move,
     and in Wants=, only a colocated batch unit does. Others would take the capacity that the unit is moving
-    to, and free it again, endlessly. None in BindsTo= does: its next end would stop the unit again.
+    to, and free it again, endlessly. A batch unit in BindsTo= never runs again: it cannot satisfy that.
 Invariant 3: a required batch unit that has failed runs again only by StartProviders, which follows a pause.
 Invariant 4: apart from invariant 2, no such start stops a unit by Conflicts=.
 

@@ -322,7 +322,7 @@ def test_a_start_that_has_joined_the_work_under_way_is_not_canceled_by_its_end()
 
 
 def test_it_is_not_done_again_for_a_unit_that_is_bound_to_it() -> None:
-    """Its end stops that unit, whose lost grant had it run again, endlessly (seed 731748)."""
+    """The oneshot's end stops web. That stop must not run the oneshot again (seed 731748)."""
     world = cluster(
         on("disk", "a", stops_when_unneeded=True),
         on("tables", "a", requires="disk", after="disk", stops_when_unneeded=True),

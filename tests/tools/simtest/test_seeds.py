@@ -31,7 +31,7 @@ def test_the_wanted_units_outlast_calm_runs_without_an_operator(first: int) -> N
 
 
 def test_an_unclean_stop_of_a_per_node_provider_is_not_repeated_as_a_failed_run() -> None:
-    """Each repetition had the provider's follower started and stopped again, endlessly."""
+    """Otherwise the unit that is colocated with the provider starts and stops endlessly."""
     play(make_fuzz_run(731291, (2, 7, 8, 13, 22, 29)))
 
 

@@ -56,7 +56,7 @@ class Judge:
         healths = list(_of_health(scene))
         before, self._failing_stops = self._failing_stops, scene.failing_stops()
         if self._failing_stops < before:
-            # A failed stop is a further fault, and an ordered stop may meet several in a row.
+            # An injected failure of a stop job is a new fault, so the time limit of L2 begins again.
             self._since = {key: since for key, since in self._since.items() if not key.startswith("L2")}
         self._since = {key: self._since.get(key, now) for key in (*found, *(one.key for one in healths))}
         for text in found:

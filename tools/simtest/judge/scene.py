@@ -100,7 +100,7 @@ class Scene:
                     yield unit, f"{unit} has not stopped on {name}"
 
     def failing_stops(self) -> int:
-        """Count the stops that have yet to fail, on all nodes. Those of a lasting fault are left out."""
+        """Count the injected stop failures that are still to come, except those of lasting faults."""
         counts = (self._behaviour(name, unit).stuck for name in self._machines for unit in self.specs)
         return sum(count for count in counts if count <= _ATTEMPTS_MAX)
 
