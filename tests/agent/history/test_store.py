@@ -71,20 +71,21 @@ def quorum_loss(path: Path, committed_sec: int) -> Store:
         (Query(name="web"), False),
         (Query(since=42 * SEC), False),
         (Query(since=20 * SEC, before=(30 * SEC, 0, 0)), True),
-        (Query(before=(9 * SEC, 0, 0)), False),
+        (Query(before=(8 * SEC, 0, 0)), True),
+        (Query(before=(7 * SEC, 0, 0)), False),
     ],
 )
 def test_an_outage_is_reported_with_its_stops(tmp_path: Path, query: Query, has_late_stop: bool) -> None:
-    assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(10 * SEC, 40 * SEC)] * has_late_stop
+    assert quorum_loss(tmp_path / "a", 40).find(query).outages == [(7 * SEC, 40 * SEC)] * has_late_stop
 
 
-@pytest.mark.parametrize(("lost_usec", "is_outage"), [(SEC - 1, False), (SEC, True)])
-def test_an_election_within_a_second_is_no_outage(tmp_path: Path, lost_usec: int, is_outage: bool) -> None:
+def test_an_outage_begins_three_seconds_before_its_record(tmp_path: Path) -> None:
+    """With a short lease, that is time enough for the units to stop, however soon the election follows."""
     store = Store(tmp_path / "a")
-    store.add([replace(record(5, 40 * SEC - lost_usec, observer="a"), kind="quorum-lost")], [], 0)
+    store.add([replace(record(5, 40 * SEC - 1, observer="a"), kind="quorum-lost")], [], 0)
     store.add([replace(record(6, 40 * SEC, observer="a"), kind="leader-changed")], [], 0)
     store.add([replace(record(7, 41 * SEC, unit="db"), kind="unit-stopped")], [], 0)
-    assert bool(store.find(Query()).outages) == is_outage
+    assert store.find(Query()).outages == [(37 * SEC - 1, 40 * SEC)]
 
 
 @pytest.mark.parametrize("committed_sec", [8, 20])

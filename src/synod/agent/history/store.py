@@ -20,6 +20,7 @@ from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.usec import USEC_PER_SEC
+from synod.engine.status.event_history import QUORUM_GRACE_USEC
 from synod.model.events.records import EventKind
 
 RECORDS_MAX: Final = 250_000
@@ -304,21 +305,25 @@ def _add_spans(database: sqlite3.Connection, spans: Sequence[Span]) -> None:
 
 
 def _outages(database: sqlite3.Connection, query: Query) -> list[tuple[int, int]]:
-    """Return ``Found.outages``. Each lasts from the first node's loss of the quorum to the next election."""
+    """Return ``Found.outages``. Each lasts from the first node's loss of the quorum to the next election.
+
+    A node records the loss QUORUM_GRACE_USEC after it has happened.
+    """
     losses = database.execute(
-        "SELECT min(time), entry FROM records WHERE kind = 'quorum-lost' AND time < ? "
+        "SELECT min(time), entry FROM records WHERE kind = 'quorum-lost' AND time - ? < ? "
         "GROUP BY entry ORDER BY entry DESC LIMIT ?",
-        (query.before[0], QUORUM_LOSSES_MAX),
+        (QUORUM_GRACE_USEC, query.before[0], QUORUM_LOSSES_MAX),
     )
     begins: dict[int, int] = {}
-    for begin, entry in losses.fetchall():
+    for recorded, entry in losses.fetchall():
         # If the log's next event precedes the next election, only a minority was cut off; end is then None.
         (end,) = database.execute(
             "SELECT min(time) FROM records WHERE kind = ? AND time > ? AND time < ? + "
             "(SELECT time FROM records WHERE observer = '' AND entry > ? ORDER BY entry LIMIT 1)",
-            (EventKind.LEADER_CHANGED.value, begin, ELECTION_SLACK_USEC, entry),
+            (EventKind.LEADER_CHANGED.value, recorded, ELECTION_SLACK_USEC, entry),
         ).fetchone()
         if end is not None:
+            begin = recorded - QUORUM_GRACE_USEC
             begins[end] = min(begin, begins.get(end, begin))
 
     def has_stop(begin: int, end: int) -> bool:
@@ -327,9 +332,7 @@ def _outages(database: sqlite3.Connection, query: Query) -> list[tuple[int, int]
         stops = f"{_NAMED} AND kind = ? AND time >= ? AND time < ? LIMIT 1"
         return bool(database.execute(stops, (query.name, EventKind.UNIT_STOPPED.value, *period)).fetchone())
 
-    return sorted(
-        (begin, end) for end, begin in begins.items() if end - begin >= USEC_PER_SEC and has_stop(begin, end)
-    )
+    return sorted((begin, end) for end, begin in begins.items() if has_stop(begin, end))
 
 
 def _losses(database: sqlite3.Connection, records: Iterable[Record]) -> dict[Record, int]:
