@@ -217,6 +217,20 @@ def test_a_oneshot_provider_that_keeps_failing_is_tried_with_growing_pauses(inst
     becomes(world, lambda: where(world, "web") == "a", "web runs")
 
 
+def test_the_pauses_also_grow_if_each_attempt_gets_the_follower_a_node() -> None:
+    """Without After=, web is granted a node during each attempt, which used to end its wait."""
+    world = cluster(on("tables", "a", instances=None), spec("web", wants="tables", colocate_with="tables"))
+    behave(world, "tables", is_brief=True, start_usec=SEC, failures=1000)
+    systemctl(world, "a", "start", "web")
+    world.run(120 * SEC)
+    runs = world["a"].services.runs(u("tables"))
+    assert runs == 7, "at once, and after pauses of 1, 2, 4, 8, 16 and 32 s"
+    assert 1 < world["a"].services.runs(u("web")) <= runs
+    behave(world, "tables", failures=0)
+    world.run(60 * SEC)
+    assert where(world, "web") == "a"
+
+
 def test_a_colocated_oneshot_that_fails_on_one_node_is_tried_on_another() -> None:
     world = running(spec("vip"))
     behave(world, "vip", is_brief=True)

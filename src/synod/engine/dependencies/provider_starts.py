@@ -3,10 +3,12 @@
 
 model/providers.py has the rule. The leader watches the units that the log shows as waiting. Each node
 watches its own pending instances of per-node units without a desired state, of which the log knows nothing.
-The pauses are those of any retry, and begin again with the shortest when a node has booted.
+The pauses are those of any retry. They begin again with the shortest when the providers have succeeded, or
+when a node has booted.
 """
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -14,11 +16,21 @@ from synod.base.usec import USEC_PER_MSEC, Usec, sooner
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.model.commands import StartProviders
+from synod.model.failures import is_batch
 from synod.model.rows import Row
 from synod.model.unit_recovery import pause_usec
+from synod.model.unit_state import UP_STATES
 
 SCAN_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """The delay from a change to the next look at the waiting units, so that many entries share one."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Retries:
+    """How often the providers of a unit were started for it, and which of them the last time."""
+
+    count: int = 0
+    providers: tuple[UnitName, ...] = ()
 
 
 class ProviderStarts:
@@ -39,7 +51,7 @@ class ProviderStarts:
         self._scan_at: Usec | None = None
         self._due: dict[StartProviders, Usec | None] = {}
         """When each command is proposed; None while its proposal is pending."""
-        self._retries: dict[UnitName, int] = {}
+        self._retries: dict[UnitName, _Retries] = {}
         self._boots: list[str] = []
 
     @property
@@ -71,15 +83,13 @@ class ProviderStarts:
         boots = [node.boot for node in view.state.nodes.values()]
         if boots != self._boots:
             self._boots, self._retries, before = boots, {}, {}
-        self._retries = {
-            unit: count for unit, count in self._retries.items() if self._is_waiting(view.row(unit))
-        }
+        self._retries = {unit: one for unit, one in self._retries.items() if self._still_count(unit, one)}
         for row in self._watched():
             if (lacking := providers.lacking(row)) and self._is_waiting(row):
                 revision = max(one.revision for one in lacking)
                 command = StartProviders(unit=row.unit, node=view.me, revision=revision)
                 is_new = any(providers.untried_nodes(row, one) for one in lacking)
-                pause = pause_usec(0 if is_new else self._retries.get(row.unit, 0))
+                pause = pause_usec(0 if is_new else self._retries.get(row.unit, _Retries()).count)
                 self._due[command] = before.get(command, Usec(view.now + pause))
 
     def _watched(self) -> Iterator[Row]:
@@ -93,11 +103,24 @@ class ProviderStarts:
             return row.is_per_node and row.unit in self._scanned[2]
         return self._view.is_leading and self._view.state.providers.is_waiting(row)
 
+    def _still_count(self, unit: UnitName, retries: _Retries) -> bool:
+        """The end of the wait proves nothing: a colocated unit gets a node while its provider is starting."""
+        view, row = self._view, self._view.row(unit)
+        is_open = view.is_leading and row.is_due and not all(map(self._has_succeeded, retries.providers))
+        return is_open or self._is_waiting(row)
+
+    def _has_succeeded(self, provider: UnitName) -> bool:
+        row = self._view.row(provider)
+        is_up = any(state in row.observed.groups for state in UP_STATES)
+        return row.is_done or (is_up and not is_batch(self._view.state.rows, row))
+
     def _propose(self, command: StartProviders) -> None:
         def settled(_: object) -> None:
             self._due.pop(command, None)
             self._scan_at = sooner(self._scan_at, Usec(self._view.now + SCAN_USEC))
 
         self._due[command] = None
-        self._retries[command.unit] = self._retries.get(command.unit, 0) + 1
+        count = self._retries.get(command.unit, _Retries()).count + 1
+        lacking = self._view.state.providers.lacking(self._view.row(command.unit))
+        self._retries[command.unit] = _Retries(count, tuple(one.unit for one in lacking))
         self._proposals.put(command, settled)
