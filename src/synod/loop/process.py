@@ -15,6 +15,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from synod.loop.descriptors import memfd_create, pidfd_open
+
 OUTPUT_BYTES_MAX: Final = 4096
 """How much of the end of each stream is kept. The reason for a failure is usually at the end."""
 
@@ -55,7 +57,7 @@ async def run(
     with contextlib.ExitStack() as stack:
         process = _start(argv, stdin, environment)
         stack.callback(_end, process)
-        watch = os.pidfd_open(process.pid)
+        watch = pidfd_open(process.pid)
         stack.callback(os.close, watch)
         assert process.stdout is not None
         assert process.stderr is not None
@@ -154,7 +156,7 @@ async def _readable(descriptor: int, seconds: float) -> bool:
 @contextlib.contextmanager
 def _file_of(text: str) -> Iterator[int]:
     """Yield a descriptor from which the text can be read. It is a memfd, as the text may hold passwords."""
-    descriptor = os.memfd_create("options", os.MFD_CLOEXEC)
+    descriptor = memfd_create("options")
     try:
         with open(descriptor, "wb", closefd=False) as file:
             file.write(text.encode())
