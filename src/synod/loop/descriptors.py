@@ -28,7 +28,7 @@ def pidfd_open(pid: int) -> int:
 
 
 def _call_libc(function: str, *arguments: int | bytes) -> int:
-    import ctypes  # noqa: PLC0415 (the daemons do not need it)
+    import ctypes  # only here, because the daemons do not need it
 
     result: int = getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments)
     if result < 0:

@@ -104,7 +104,7 @@ class ProviderStarts:
         return self._view.is_leading and self._view.state.providers.is_waiting(row)
 
     def _still_count(self, unit: UnitName, retries: _Retries) -> bool:
-        """The end of the wait proves nothing: a colocated unit gets a node while its provider is starting."""
+        """The end of the wait proves nothing: a colocated unit gets a node while its provider starts."""
         view, row = self._view, self._view.row(unit)
         is_open = view.is_leading and row.is_due and not all(map(self._has_succeeded, retries.providers))
         return is_open or self._is_waiting(row)
