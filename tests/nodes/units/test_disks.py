@@ -62,6 +62,10 @@ def wait_until_shown(cluster: Cluster, text: str) -> None:
 def start(cluster: Cluster) -> None:
     for unit in (MOUNT, WRITER):
         assert cluster.ask("node3", "start", unit=unit, wait=True)[0] == 0, cluster.diagnostics()
+    # A fault before that would end the writer, and the group would move for the writer's failures.
+    is_open = f"test -e /proc/$(systemctl show -P MainPID {WRITER})/fd/3"
+    (node,) = mounted(cluster)
+    cluster.wait(lambda: not cluster.run(node, "sh", "-c", is_open).returncode, "the writer has its file")
 
 
 def refusal(cluster: Cluster) -> str:
