@@ -221,7 +221,7 @@ fi
 %files -n cockpit-synod -f cockpit-synod.files
 
 %changelog
-* Thu Jan 07 2027 Synod maintainers <maintainers@users.noreply.synod.example> - 0.2.0-1
+* Fri Jan 08 2027 Synod maintainers <maintainers@users.noreply.synod.example> - 0.2.0-1
 - Several defaults have changed; read NEWS.md before an upgrade.
 - New package synod-dlm, for GFS2 and shared LVM.
 
