@@ -121,3 +121,25 @@ async def test_a_bound_lock_is_open_until_its_path_is_another_object(tmp_path: P
     other.replace(path)
     successor.forget_closed()
     assert not successor.open
+
+
+@pytest.mark.parametrize("record", ["{", '{"field_of_a_later_release": 1}', None])
+async def test_a_bound_lock_without_a_readable_record_is_open_until_its_path_is_gone(
+    tmp_path: Path, record: str | None
+) -> None:
+    directory, path = tmp_path / "locks", tmp_path / "object"
+    path.touch()
+    lock = LocalLock(request=LockRequest(id=1, name="x", path=str(path)), inode=path.stat().st_ino)
+    files = LockFiles(directory)
+    descriptor = files.create(lock)
+    files.update(lock.granted(7))
+    os.close(descriptor)
+    (directory / "1.json").unlink()
+    if record is not None:
+        (directory / "1.json").write_text(record)
+    successor = LockFiles(directory)
+    assert [one.is_bound for one in successor.take_over()] == [True]
+    path.unlink()
+    successor.forget_closed()
+    assert not successor.open
+    assert not list(directory.iterdir())

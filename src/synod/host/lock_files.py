@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The descriptors of locks. Each has up to four files in /run/synod/locks.
+"""The descriptors of locks. Each has up to five files in /run/synod/locks.
 
 ``ID.lock`` is the file of the program's socket (held_sockets.py). ``ID.link`` is a symbolic link with the
 text that /proc/PID/fd shows for that socket. ``ID.json`` is the record. ``ID.group`` is a symbolic link to
 the lock's control group, if it has one (lock_groups.py). Such a lock is open until that group is empty too.
-A bound lock that was granted is open until its path is gone too.
+A bound lock that was granted is open until its path is gone too. ``ID.path`` is a symbolic link with the
+text "INODE PATH", so that this also holds if the record cannot be read.
 
 A record has a fixed size and is overwritten in place, so that a lock can be revoked while /run is full.
 libexec/synod-lock-holders reads these files too.
@@ -79,6 +80,8 @@ class LockFiles:
             self._directory.mkdir(mode=0o700, exist_ok=True)
             try:
                 self._save(lock, "")
+                if lock.request.path:
+                    self._path_link(number).symlink_to(f"{lock.inode} {lock.request.path}")
                 if group is not None:
                     self._group_link(number).symlink_to(group)
                     self._groups[number] = group
@@ -148,6 +151,7 @@ class LockFiles:
             file.close()
         self._socket(number).unlink(missing_ok=True)
         self._link(number).unlink(missing_ok=True)
+        self._path_link(number).unlink(missing_ok=True)
         self._record(number).unlink(missing_ok=True)
         if number in self._groups:
             self._remove_group(number)
@@ -172,11 +176,21 @@ class LockFiles:
             values |= {"request": LockRequest(**values["request"]), "state": LockState(values["state"])}
             return LocalLock(**values)
         except (OSError, ValueError, TypeError, KeyError):
-            # It may be an enforced lock. No claim has this token, so the engine revokes it.
-            return LocalLock(request=LockRequest(id=number, name="unknown"), state=LockState.HELD, token=-1)
+            return self._unknown(number)
+
+    def _unknown(self, number: int) -> LocalLock:
+        """Return a lock that may be enforced. No claim has its token, so the engine revokes it."""
+        inode, path = "0", ""
+        with suppress(FileNotFoundError):
+            inode, _, path = str(self._path_link(number).readlink()).partition(" ")
+        request = LockRequest(id=number, name="unknown", path=path)
+        return LocalLock(request=request, state=LockState.HELD, token=-1, inode=int(inode))
 
     def _link(self, number: int) -> Path:
         return self._directory / f"{number}.link"
+
+    def _path_link(self, number: int) -> Path:
+        return self._directory / f"{number}.path"
 
     def _group_link(self, number: int) -> Path:
         return self._directory / f"{number}.group"
