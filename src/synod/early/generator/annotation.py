@@ -312,7 +312,8 @@ class Annotation:
     def lock_manager(self) -> list[str]:
         """Return the lines for a GFS2. With Requires=, a restart of the daemon would unmount it."""
         lines = [
-            "Upholds=synod-dlm.service",
+            # No member can recover from a failure or an unmount while another has no agent.
+            "Upholds=synod-dlm.service synod.service",
             "After=synod-dlm.service",
             "AssertPathExists=/run/synod-dlm/serving",
             # An isolate spares mounts, and a node that keeps a lockspace without its agent is reset.
