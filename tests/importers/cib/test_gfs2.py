@@ -16,7 +16,8 @@ def test_controld_lvmlockd_and_a_file_system(root: Path) -> None:
     group = f'<group id="g">{CONTROLD}{primitive("lvmlockd", "lvmlockd")}{volume}{mount}</group>'
     found = Imported(root, cib(f'<clone id="c">{group}</clone>'))
     assert "Upholds=synod-dlm.service" in found.files["etc/systemd/system/dlm.target"]
-    assert found.lines("lvmlockd.service", "Instances", "Requires") == [
+    assert found.lines("lvmlockd.service", "RefuseManualStop", "Instances", "Requires") == [
+        "RefuseManualStop=no",
         "Instances=3",
         "Requires=dlm.target",
     ]

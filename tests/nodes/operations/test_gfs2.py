@@ -59,6 +59,14 @@ def recoveries(cluster: Cluster, node: str) -> int:
     return cluster.ok(node, "dmesg").count("dlm_recover_members")
 
 
+def end_lvmlockd(cluster: Cluster, node: str) -> None:
+    def has_ended() -> bool:
+        cluster.run(node, "lvmlockctl", "--quit")  # ignored while a lockspace is still stopping
+        return node not in cluster.active("lvmlockd.service")
+
+    cluster.wait(has_ended, "lvmlockd has ended", poll=1)
+
+
 def test_restarts_keep_the_locks_and_start_no_recovery(shared: Cluster) -> None:
     hold(shared, "node1")
     assert free(shared, "node2") == []
@@ -77,6 +85,28 @@ def test_restarts_keep_the_locks_and_start_no_recovery(shared: Cluster) -> None:
     shared.ok("node1", "systemctl", "stop", "synod-dlm.service")
     assert free(shared, "node2") == []
     assert shared.run("node1", "synodctl", "leave", "--yes").returncode == 12
+
+
+def test_a_stop_of_one_agent_does_not_let_an_unmount_elsewhere_block_the_others(shared: Cluster) -> None:
+    shared.run("node2", "systemctl", "stop", "synod.service")
+    shared.ok("node3", "systemctl", "stop", "srv-shared.mount")
+    for node in "node1", "node2":
+        # Not in the foreground, because no signal ends a process that waits for the lock manager.
+        script = f"echo {node} >{FILE}.{node} && sync {FILE}.{node} && touch /run/written"
+        shared.ok(node, "systemd-run", "--collect", "sh", "-c", script)
+        shared.wait(lambda node=node: not shared.run(node, "rm", "/run/written").returncode, "it can write")
+    shared.ok("node3", "systemctl", "start", "srv-shared.mount")
+    gfs2.wait_mounted(shared)
+
+
+def test_an_upgrade_of_lvmlockd_leaves_the_volume_group_usable(shared: Cluster) -> None:
+    """The package lvm2-lockd 2.03.31 restarts the daemon, which ignores SIGTERM while it has a lockspace."""
+    shared.ok("node3", "/var/lib/dpkg/info/lvm2-lockd.postinst", "configure", "2.03", timeout=600)
+    assert gfs2.is_mounted(shared, "node3")
+    shared.ok("node3", "systemctl", "stop", "srv-shared.mount")
+    shared.wait(lambda: not shared.ok("node3", "ls", LOCKSPACES), "node3 has left all lockspaces")
+    shared.ok("node3", "systemctl", "start", "srv-shared.mount")
+    gfs2.wait_mounted(shared)
 
 
 @pytest.mark.parametrize("fault", ["power", "partition"])
@@ -134,7 +164,8 @@ def test_a_plain_disk_is_left_in_order_for_rescue_mode_and_for_a_shutdown(shared
     gfs2.wait_mounted(shared)
     # With no other user of the daemon, only its own unit file orders its stop.
     gfs2.follow(shared, "Stop")
-    shared.ok("node2", "sh", "-c", f"systemctl stop lvmlockd; systemctl start synod-dlm; mount {disk} /mnt")
+    end_lvmlockd(shared, "node2")
+    shared.ok("node2", "sh", "-c", f"systemctl start synod-dlm; mount {disk} /mnt")
     shared.run("node2", "systemctl", "--no-block", "poweroff")
     shared.wait(lambda: not shared.lab.is_on("node2"), "node2 is off", poll=1)
     shared.power_on()
@@ -189,7 +220,8 @@ def test_the_file_system_is_intact_and_no_node_stays_under_its_lease(shared: Clu
 
 def test_a_mount_without_a_quorum_fails_and_writes_nothing(shared: Cluster) -> None:
     shared.ok("node1", "sh", "-c", "vgchange --activate n shared && vgchange --lockstop shared")
-    shared.everywhere("systemctl", "stop", "lvmlockd.service")
+    for node in NODES:
+        end_lvmlockd(shared, node)
     shared.wait(lambda: not shared.armed(), "the watchdogs are disarmed")
     shared.ok("node1", "mkfs.gfs2", "-O", "-t", "shop:spare", "-j", "3", SHARED_DISKS[1])
     before = checksum(shared)

@@ -57,7 +57,10 @@ _DAEMONS: Final = {
         difference="install the package synod-dlm, and unmount on all nodes before you change over",
     ),
     "ocf:heartbeat:lvmlockd": Native(
-        unit="lvmlockd.service", lines=[], difference="set use_lvmlockd = 1 in lvm.conf(5) yourself"
+        unit="lvmlockd.service",
+        # The package synod-dlm refuses a stop. Here the cluster first stops the units that need the daemon.
+        lines=["[Unit]", "RefuseManualStop=no"],
+        difference="set use_lvmlockd = 1 in lvm.conf(5) yourself",
     ),
 }
 
