@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from simtest.world import CheckedWorld
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.cli.verbs.simulate.directory import read_directory
 from synod.engine.protocol.requests import (
+    Commit,
     HealthCheckFailed,
     MoveTo,
     NodeChecked,
@@ -18,6 +19,7 @@ from synod.engine.protocol.requests import (
     StartUnits,
     StopUnits,
 )
+from synod.model.commands import SetMask
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.planner.whatif.rollout import roll_out
@@ -334,6 +336,30 @@ def test_the_address_of_a_stopped_unit_stays_down(tmp_path: Path, keys: str) -> 
         reload(world, tmp_path, **units)
         holder_becomes(world, "")
     assert order.lines == []
+
+
+@all_kinds
+@pytest.mark.parametrize("is_masked", [False, True])
+@pytest.mark.parametrize("is_gate_first", [False, True])
+def test_a_boot_whose_start_the_agent_cancels_starts_nothing_and_fails_nothing(
+    tmp_path: Path, keys: str, is_masked: bool, is_gate_first: bool
+) -> None:
+    """The agent stops a per-node unit before its gate and its awaits have called. That ends the boot."""
+    world = started(tmp_path, keys)
+    mask = Commit(command=SetMask(unit=u("web"), is_masked=True, may_stop=True))
+    assert synodctl(world, "a", mask if is_masked else StopUnits(unit=u("web"), is_waiting=True)).status == 0
+    expect(world, "", "")
+    machine, ask = world["b"], world["b"].ask
+    machine.enabled = [u("web")]
+    machine.ask = lambda waiter: world.clock.after(  # type: ignore[method-assign]
+        (2 if (waiter.verb == "place") is is_gate_first else 3) * SEC, lambda: ask(waiter)
+    )
+    machine.power_cut()
+    machine.power_on()
+    world.run(10 * SEC)
+    assert [where(world, name) for name in ("web", V4, V6)] == ["", "", ""]
+    helpers = [f"synod-gate@{u('web')}.service", *(f"synod-await@{u(one)}.service" for one in (V4, V6))]
+    assert [machine.services.show(UnitName(name)).active for name in helpers] == ["inactive"] * 3
 
 
 @all_kinds

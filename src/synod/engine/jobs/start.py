@@ -169,8 +169,10 @@ class StartRequests:
         (self._boot_gates.add if self._view.is_booting else self._boot_gates.discard)(unit)
 
     def boot_over(self) -> None:
-        """Record the end of the boot."""
+        """Record the end of the boot, to which every await belongs that has a job by now."""
         self._booted_at = self._view.now
+        for unit in self._view.specs:  # if its start was canceled, its gate may not have called
+            self.stale_awaits.inherit(unit, is_of_boot=True)
 
     def _is_of_boot(self, request: GateRequest | AwaitRequest) -> bool:
         """Whether the boot has caused a request. It would otherwise undo an administrator's stop."""
