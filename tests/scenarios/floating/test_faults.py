@@ -18,7 +18,7 @@ from tests.scenarios.floating.groups import (
     started,
     stays,
 )
-from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, spec, synodctl, systemctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, becomes, behave, cluster, spec, synodctl, systemctl, u, where
 from tests.scenarios.tiers.clusters import attach, tiered
 
 A, B, C = map(NodeName, "abc")
@@ -185,6 +185,21 @@ def test_a_restart_of_an_agent_changes_nothing(whose: str, how: str, has_quorum:
     stays(world, "a", LONG)
     world["a"].power_cut()
     becomes(world, lambda: one_of(world, "bcde"), "another node serves", TAKEOVER)
+
+
+def test_an_address_in_use_is_tried_at_least_once_in_its_failure_expiry() -> None:
+    """No node notices the power loss of a holder without an agent, so only the next attempt takes over."""
+    world = running("ab", "a", failure_expire_usec=20 * SEC)
+    behave(world, VIP, "b", failures=1000)  # a answers the probe for a duplicate address
+    world["a"].is_agent_wanted = False
+    world["a"].kill_agent()
+    for _ in range(7):  # the pauses double, and would reach 32 s
+        runs = world["b"].services.runs(u(VIP))
+        world.run_until(lambda runs=runs: world["b"].services.runs(u(VIP)) > runs, "b tries", 21 * SEC)
+        assert serving(world) == "a"
+    world["a"].power_cut()
+    behave(world, VIP, "b", failures=0)
+    becomes(world, lambda: serving(world) == "b", "b serves", 21 * SEC)
 
 
 def test_a_stopped_agent_hands_it_over() -> None:

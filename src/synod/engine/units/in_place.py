@@ -84,7 +84,7 @@ class InPlaceRecovery:
         before = last.count if last and view.now < last.last_at + row.spec.failure_expire_usec else None
         count, when = counted(before, release.reason, rules_out_node=release.rules_out_node), ""
         if count.has_reached(row.spec.failure_limit):
-            pause = pause_usec(count.retries)
+            pause = min(pause_usec(count.retries), row.spec.failure_expire_usec)
             self._pauses[unit], count = Usec(view.now + pause), after_pause(count)
             when = f" in {format_span(pause)}"
         self._failures[unit] = _Failures(count, view.now)

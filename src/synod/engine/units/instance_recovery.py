@@ -208,7 +208,7 @@ class InstanceRecovery:
         fail_count = counted(before, reason, is_first_start=is_first_start, rules_out_node=rules_out_node)
         when = ""
         if fail_count.has_reached(spec.failure_limit):
-            pause = pause_usec(fail_count.retries)
+            pause = min(pause_usec(fail_count.retries), spec.failure_expire_usec)
             self._pauses[unit], fail_count = Usec(view.now + pause), after_pause(fail_count)
             when = f" in {format_span(pause)}"
             if spec.is_floating:
