@@ -197,6 +197,8 @@ class Daemon:
                 break
             except SynodError as error:
                 await self._degrade(error)
+            if self.degraded_mode is not None:
+                await self.degraded_mode.yield_floating()
             await asyncio.sleep(RETRY_SEC)
         if self.degraded_mode is not None:
             self._journal.send("Leaving degraded mode.", priority=Priority.NOTICE)

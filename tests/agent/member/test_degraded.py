@@ -24,7 +24,7 @@ from synod.model.local_locks import LocalLock
 from synod.model.locks import LockRequest
 from synod.model.saved_state import SavedDeadline, SavedExclusiveRun, SavedPerNodeRun
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import LocalUnit, deadline_of
+from synod.model.unit_state import LocalUnit, deadline_of, unclear
 
 DB, OLD, ALL = (UnitName(f"{name}.service") for name in ("db", "old", "all"))
 
@@ -47,6 +47,9 @@ class Pid1(Manager, JobRunner):
         self.units[unit] = replace(self.units[unit], active="inactive", is_populated=has_rest)
 
     async def read_retrying(self, unit: UnitName) -> LocalUnit:
+        return self.units[unit]
+
+    async def read(self, unit: UnitName) -> LocalUnit:
         return self.units[unit]
 
 
@@ -210,3 +213,28 @@ async def test_a_bound_lock_prevents_a_leave_and_ends_with_a_reset(files: GateFi
     with suppress(TimeoutError):
         await asyncio.wait_for(degraded_mode.yield_lease(has_valid_grants=False), 0.1)
     assert now() - 60 * USEC_PER_SEC < (pid1.watchdog.deadline or 0) <= now() + USEC_PER_SEC
+
+
+@pytest.mark.parametrize(
+    ("followed", "is_floating", "is_stopped"),
+    [
+        (LocalUnit(unit=ALL, active="failed"), True, True),
+        (LocalUnit(unit=ALL), True, True),
+        (LocalUnit(unit=ALL, active="failed"), False, False),
+        (LocalUnit(unit=ALL, active="active"), True, False),
+        (LocalUnit(unit=ALL, job="start"), True, False),
+        (LocalUnit(unit=ALL, is_batch=True), True, False),
+        (LocalUnit(unit=ALL, was_skipped=True), True, True),  # as after PID 1 has unloaded it
+        (unclear(ALL), True, False),
+    ],
+)
+async def test_a_floating_unit_stops_when_the_unit_that_it_follows_has_ended(
+    files: GateFiles, tmp_path: Path, followed: LocalUnit, is_floating: bool, is_stopped: bool
+) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, None)
+    address = UnitSpec(unit=DB, instances=None, is_floating=is_floating, colocate_with=(ALL,))
+    degraded_mode.feed(SpecsLoaded(specs=(address, UnitSpec(unit=ALL, instances=None)), units=()))
+    pid1.units[ALL] = followed
+    for _ in range(2):
+        await degraded_mode.yield_floating()
+    assert pid1.said == [(DB, False)] * is_stopped

@@ -108,3 +108,19 @@ def test_a_stopped_agent_hands_the_address_over_and_a_removed_node_leaves_it(new
     cluster.power_on(["node1"])
     cluster.stays(lambda: not cluster.active(UNIT), "no node has the address", 2 * BOOT_USEC / USEC_PER_SEC)
     assert "synodctl leave --force" in cluster.run("node1", "synodctl", "status").stdout
+
+
+def test_a_node_in_degraded_mode_keeps_the_address_until_its_service_ends(new_lab: Cluster) -> None:
+    cluster, settings = new_lab, "/run/synod/synod.conf.d/wrong.conf"
+    serve(cluster)
+    cluster.lab.write("node1", settings, "[Cluster]\nLeaseSec=soon\n")
+    assert cluster.systemctl("node1", "restart", "synod.service") != 0
+    cluster.wait(lambda: cluster.property("node2", UNIT, "ActiveState") == "failed", "node2 has tried", 60)
+    served_by(cluster, "node1", timeout=5)
+
+    cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "front.service")
+    served_by(cluster, "node2")
+
+    cluster.ok("node1", "rm", settings)
+    cluster.wait(lambda: cluster.active("front.service") == ["node1", "node2"], "node1 has recovered", 60)
+    served_by(cluster, "node2")

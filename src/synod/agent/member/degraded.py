@@ -14,6 +14,7 @@ Invariant 2: if the watchdog is armed, exclusive units are stopped in order befo
     shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
     The holders of enforced locks count as exclusive units.
 Invariant 3: the units of expiring tickets always stop in that way, because nothing renews their leases.
+Invariant 4: while the daemon keeps trying, a floating unit stops when a unit that it follows has ended.
 """
 
 import asyncio
@@ -84,6 +85,8 @@ class DegradedMode:
         self._manager = manager
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
+        self._followed: dict[UnitName, tuple[UnitName, ...]] = {}
+        """The ColocateWith= of each floating unit."""
         self._incomplete: dict[UnitName, UnitName] = {}
         """The units and parts whose stop is not proved, each with its unit."""
         self._has_read = asyncio.Event()
@@ -91,9 +94,10 @@ class DegradedMode:
         """If False, an earlier agent may have begun the stops, so a unit that is already down counts too."""
 
     def feed(self, event: Event) -> None:
-        """Record which units are exclusive, and ignore all other events."""
+        """Record which units are exclusive or floating, and ignore all other events."""
         if isinstance(event, SpecsLoaded):
             self._exclusive = {spec.unit: spec.is_exclusive for spec in event.specs}
+            self._followed = {spec.unit: spec.colocate_with for spec in event.specs if spec.is_floating}
             self._has_read.set()
 
     def answer(self, client: Client, verb: str) -> None:
@@ -117,6 +121,22 @@ class DegradedMode:
                 await self.clear()
         except SynodError as error:
             _logger.warning("An armed watchdog will reset this machine: %s", error)
+
+    async def yield_floating(self) -> None:
+        """Stop each floating unit that follows a unit which has ended, and cannot start again in this mode.
+
+        An address would otherwise stay without its service, and no other node could add it.
+        """
+        for unit, followed in self._followed.items():
+            if (await self._jobs.read(unit)).is_up and await self._has_any_ended(followed):
+                _logger.warning("Stopping '%s': a unit that it follows has ended.", unit)
+                with suppress(SynodError):  # the next call tries again
+                    self._gate_files.remove_grant(unit)
+                    await self._manager.stop_unit(unit, urgent=True)
+
+    async def _has_any_ended(self, units: tuple[UnitName, ...]) -> bool:
+        states = await asyncio.gather(*map(self._jobs.read, units))
+        return any(seen.is_gone and not seen.is_batch for seen in states)
 
     async def leave(self) -> None:
         """Like clear(), but raise RefusedError at once if a lock is bound."""
