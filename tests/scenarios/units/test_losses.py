@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.health import Health
-from synod.engine.protocol.requests import HealthCheckFailed, PauseAll
+from synod.engine.protocol.requests import Drain, HealthCheckFailed, MoveTo, PauseAll
 from synod.model.commands import Desired
 from tests.scenarios.helpers import MSEC, SEC, Order, becomes, behave, cluster, row, state, synodctl, u
 from tests.scenarios.units.mounts import (
@@ -115,3 +115,16 @@ def test_a_per_node_mount_returns_after_umount_but_not_after_a_stop() -> None:
     world.wait(world.systemctl("c", "stop", DATA))
     world.run(10 * SEC)
     assert "".join(world.active(DATA)) == "ab"
+
+
+@pytest.mark.parametrize("move", [Drain(node="b", is_drained=True), MoveTo(unit=DATA, node="c")])
+def test_a_move_during_the_stop_of_a_lost_mount_does_not_hide_the_failure(move: Drain | MoveTo) -> None:
+    world = running()
+    behave(world, "db", stop_usec=5 * SEC)
+    world["b"].services.finish(DATA)
+    world.run(SEC)
+    assert synodctl(world, "a", move).status == 0
+    becomes(world, lambda: places(world) in (("a", "a"), ("c", "c")), "the group has moved")
+    health, reason = shown(world)
+    assert health is Health.WARNING
+    assert "it has failed on b: it was unmounted" in reason

@@ -4,7 +4,7 @@
 import pytest
 
 from simtest.world import CheckedWorld
-from synod.engine.protocol.requests import PauseAll, StartUnits
+from synod.engine.protocol.requests import Drain, HealthCheckFailed, PauseAll, StartUnits
 from synod.engine.status import cluster as status
 from synod.model.commands import Desired
 from synod.model.spec import Reaction, UnitSpec
@@ -136,3 +136,18 @@ def test_while_the_cluster_is_paused_nothing_else_is_stopped_and_nothing_recover
     world.run(10 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("", "b")
     assert not [line for line in order.lines if line.startswith("db activating")]
+
+
+@pytest.mark.parametrize("has_crashed", [True, False])
+def test_a_drain_during_the_stop_of_a_failed_unit_does_not_start_it_again(has_crashed: bool) -> None:
+    db = spec("db", prefer="b:10", when_failed=STOP, on_failure="mail")
+    world = running(db, on("web", "c", requires="db", after="db"), on("mail", "a"), start="web")
+    behave(world, "web", stop_usec=5 * SEC)
+    if has_crashed:
+        crash(world)
+    else:
+        synodctl(world, "b", HealthCheckFailed(unit=u("db"), reason="exit status 1"))
+    world.run(SEC)
+    assert synodctl(world, "a", Drain(node="b", is_drained=True)).status == 0
+    world.run(20 * SEC)
+    assert [where(world, name) for name in ("db", "web", "mail")] == ["", "", "a"]

@@ -327,9 +327,12 @@ class ExclusiveController:
         return run
 
     def _is_unwanted(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> bool:
-        row, is_revoked = self._view.row(unit), grant.is_revoked and not run.defers_revocation
-        is_departing = self._view.is_leaving or self._view.is_shutting_down
-        return is_revoked or row.desired is not Desired.STARTED or is_departing
+        return (grant.is_revoked and not run.defers_revocation) or self._is_stop_requested(unit)
+
+    def _is_stop_requested(self, unit: UnitName) -> bool:
+        """Whether a unit must stop whatever its grant says, because it is stopped or this node departs."""
+        view = self._view
+        return view.row(unit).desired is not Desired.STARTED or view.is_leaving or view.is_shutting_down
 
     def _is_start_deferred(self, unit: UnitName) -> bool:
         """Whether an administrator may have stopped the unit here, and the log does not record that yet."""
@@ -436,9 +439,12 @@ class ExclusiveController:
             self._release(unit, run, StopReason.FAILED, run.attempt.loss)
 
     def _stop_and_release(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
+        """Stop a unit and release its grant. A revocation does not undo a failure that began the stop."""
         reported = self._view.row(unit).observed.get(self._view.me)  # possibly by an earlier agent
         if seen.is_up or reported in UP_STATES:
             run.attempt.note_up()
+        run.keep_failure()  # _stop() resets the attempt
+        failure = "" if self._is_stop_requested(unit) else run.attempt.loss or run.kept_failure
         self._stop(unit, run, seen)
         if run.is_restart_superseded(self._view.row(unit), seen) and not self._view.is_shutting_down:
             self._request_stop_job(unit, run)
@@ -446,7 +452,8 @@ class ExclusiveController:
         # release. That job waits until the unit is up elsewhere, as it would on any node without the grant.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
         if (seen.is_gone or is_parked) and not run.has_job:
-            self._release(unit, run, StopReason.STOPPED, "it was stopped")
+            ending = StopReason.FAILED if failure else StopReason.STOPPED
+            self._release(unit, run, ending, failure or "it was stopped")
 
     def _stop(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         self._gates.close(unit)

@@ -295,6 +295,8 @@ class ExclusiveRun:
     """The release was proposed. The log may have it, also after the proposal has timed out."""
     is_start_admitted: bool = False
     """The unit's start job has found the gate open, so it will make no request, whoever has enqueued it."""
+    kept_failure: str = ""
+    """The failure for which the unit was being stopped when it became unwanted; until its next start."""
 
     @property
     def is_starting(self) -> bool:
@@ -314,7 +316,7 @@ class ExclusiveRun:
     def start(self, job: int) -> None:
         """Begin an attempt with the start job ``job``."""
         self._advance(RunInput.START)
-        self.job = job
+        self.job, self.kept_failure = job, ""
         self.attempt.forget_skips()
 
     def stop(self, job: int) -> None:
@@ -332,6 +334,7 @@ class ExclusiveRun:
         """Record that the unit was started, by the agent or in any other way."""
         if self.state not in _STARTED:
             self._advance(RunInput.FOUND_STARTED)
+            self.kept_failure = ""
 
     def note_activity(self, seen: LocalUnit) -> None:
         """Record that the unit has a process or a job. That cancels an exit which is not proposed yet."""
@@ -345,6 +348,11 @@ class ExclusiveRun:
         """Record whether the next agent may assume an exit if it finds the unit down."""
         state = self.origin if self.state is RunState.FAILED_STOPPING else self.state
         self.attempt.note_progress(seen, is_started=state in _STARTED)
+
+    def keep_failure(self) -> None:
+        """Remember the failure for which the unit is being stopped, if any, beyond the next reset()."""
+        failure = self.exit_report.reason if self.exit_report is not None else self.attempt.failure
+        self.kept_failure = self.kept_failure or (failure if self.is_stopping else self.attempt.failed_check)
 
     def reset(self) -> None:
         """Abandon the attempt, so that it is no longer an exit if the unit is down. No job is canceled."""

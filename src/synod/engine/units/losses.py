@@ -8,7 +8,8 @@ mount that ends without a job or fails its check. The controller then does the s
 
 1. It raises an alarm, which lasts until the fail count in the log shows the failure.
 2. It stops the instance and its dependents, which keep their desired state. It repeats a stop that fails.
-3. It releases the grant as failed, and the cluster recovers the unit (model/unit_recovery.py).
+3. It releases the grant as failed, and the cluster recovers the unit (model/unit_recovery.py). That also
+   holds if the grant is revoked in the meantime.
 
 The loss of a part that must stay active is a failure of its owner; see ``PartLosses``.
 """
