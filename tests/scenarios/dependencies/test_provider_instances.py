@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A provider with Instances=all is up, but has too few instances or none on the node that needs it."""
 
+from typing import Any
+
 import pytest
 
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.config.terms import parse_share
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import Share
@@ -129,3 +131,27 @@ def test_a_unit_bound_to_two_instances_is_stopped_together_with_them(node: str) 
         world.synodctl(node, StopUnits(unit=u(name), is_waiting=False))
     world.run(5 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("", "")
+
+
+@pytest.mark.parametrize("instances", [None, 1])
+def test_a_unit_that_lacks_a_bound_instance_gets_a_single_stop_job(
+    instances: int | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shares = (Share(unit=u("db"), count=2),)
+    web = on("web", "c", instances=instances, binds_to="db", after="db", shares=shares)
+    world = cluster(on("db", "a", "b", instances=2), web)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.run(2 * SEC)
+    calls, run = list[tuple[str, str]](), world["c"].services.run
+
+    def noting(verb: str, unit: UnitName, *rest: Any, **keys: Any) -> Any:
+        calls.append((verb, unit))
+        return run(verb, unit, *rest, **keys)
+
+    monkeypatch.setattr(world["c"].services, "run", noting)
+    world["b"].power_cut()
+    becomes(world, lambda: where(world, "web") == "", "web has stopped")
+    assert calls.count(("stop", u("web"))) == 1
+    world["b"].power_on()
+    becomes(world, lambda: where(world, "web") == "c", "web is back")

@@ -277,7 +277,8 @@ class Mirrors:
             is_underserved = self._view.observed(name).is_up and not self._readiness.serves(provider, spec)
             if is_underserved and name not in self._view.stop_failed:
                 self._barriers.note_stopped_by(name, provider)
-                self._view.jobs.stop(name)
+                if not self._view.jobs.is_being_stopped(name):  # PID 1 may have yet to report the job
+                    self._view.jobs.stop(name)
 
     def _has_barrier(self, provider: UnitName) -> bool:
         return self._barriers.is_raised(provider) or self._barriers.is_served(provider)
