@@ -232,9 +232,26 @@ async def test_a_floating_unit_stops_when_the_unit_that_it_follows_has_ended(
     files: GateFiles, tmp_path: Path, followed: LocalUnit, is_floating: bool, is_stopped: bool
 ) -> None:
     degraded_mode, pid1 = stand_by(files, tmp_path, None)
-    address = UnitSpec(unit=DB, instances=None, is_floating=is_floating, colocate_with=(ALL,))
+    address = UnitSpec(
+        unit=DB, instances=None, is_floating=is_floating, colocate_with=(ALL,), binds_to=(ALL,)
+    )
     degraded_mode.feed(SpecsLoaded(specs=(address, UnitSpec(unit=ALL, instances=None)), units=()))
     pid1.units[ALL] = followed
     for _ in range(2):
         await degraded_mode.yield_floating()
+    assert pid1.said == [(DB, False)] * is_stopped
+
+
+@pytest.mark.parametrize(
+    ("followed", "is_stopped"),
+    [(LocalUnit(unit=ALL, active="failed"), True), (LocalUnit(unit=ALL, was_skipped=True), False)],
+)
+async def test_a_floating_unit_that_is_not_bound_outlasts_a_skipped_unit(
+    files: GateFiles, tmp_path: Path, followed: LocalUnit, is_stopped: bool
+) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, None)
+    follower = UnitSpec(unit=DB, instances=None, is_floating=True, colocate_with=(ALL,))
+    degraded_mode.feed(SpecsLoaded(specs=(follower, UnitSpec(unit=ALL, instances=None)), units=()))
+    pid1.units[ALL] = followed
+    await degraded_mode.yield_floating()
     assert pid1.said == [(DB, False)] * is_stopped

@@ -50,6 +50,7 @@ from synod.loop.clock import now
 from synod.model.local_locks import LockRefusal, LockState
 from synod.model.locks import LockRequest, leave_obstacle
 from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, deadlines_in
+from synod.model.spec import UnitSpec
 from synod.model.unit_state import deadline_of, is_mount, mount_users_of
 
 STOP_SEC: Final = 300.0
@@ -85,8 +86,7 @@ class DegradedMode:
         self._manager = manager
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
-        self._followed: dict[UnitName, tuple[UnitName, ...]] = {}
-        """The ColocateWith= of each floating unit."""
+        self._floating: dict[UnitName, UnitSpec] = {}
         self._incomplete: dict[UnitName, UnitName] = {}
         """The units and parts whose stop is not proved, each with its unit."""
         self._has_read = asyncio.Event()
@@ -97,7 +97,7 @@ class DegradedMode:
         """Record which units are exclusive or floating, and ignore all other events."""
         if isinstance(event, SpecsLoaded):
             self._exclusive = {spec.unit: spec.is_exclusive for spec in event.specs}
-            self._followed = {spec.unit: spec.colocate_with for spec in event.specs if spec.is_floating}
+            self._floating = {spec.unit: spec for spec in event.specs if spec.is_floating}
             self._has_read.set()
 
     def answer(self, client: Client, verb: str) -> None:
@@ -127,16 +127,18 @@ class DegradedMode:
 
         An address would otherwise stay without its service, and no other node could add it.
         """
-        for unit, followed in self._followed.items():
-            if (await self._jobs.read(unit)).is_up and await self._has_any_ended(followed):
+        for unit, spec in self._floating.items():
+            if (await self._jobs.read(unit)).is_up and await self._has_lost_provider(spec):
                 _logger.warning("Stopping '%s': a unit that it follows has ended.", unit)
                 with suppress(SynodError):  # the next call tries again
                     self._gate_files.remove_grant(unit)
                     await self._manager.stop_unit(unit, urgent=True)
 
-    async def _has_any_ended(self, units: tuple[UnitName, ...]) -> bool:
-        states = await asyncio.gather(*map(self._jobs.read, units))
-        return any(seen.is_gone and not seen.is_batch for seen in states)
+    async def _has_lost_provider(self, spec: UnitSpec) -> bool:
+        """As in the engine, only BindsTo= rules out a provider that its own condition has skipped."""
+        states = await asyncio.gather(*map(self._jobs.read, spec.colocate_with))
+        ended = (seen for seen in states if seen.is_gone and not seen.is_batch)
+        return any(seen.active == "failed" or seen.unit in spec.binds_to for seen in ended)
 
     async def leave(self) -> None:
         """Like clear(), but raise RefusedError at once if a lock is bound."""
