@@ -196,6 +196,8 @@ fi
 %systemd_preun synod-dlm.socket synod-dlm.service
 
 %postun dlm
+# Until systemd has forgotten the drop-in, a running lvmlockd would start the agent again.
+[ $1 -ne 0 ] || systemctl daemon-reload || :
 %systemd_postun_with_restart synod-dlm.service
 
 %preun -n python3-synod
