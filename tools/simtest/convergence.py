@@ -240,6 +240,8 @@ def divergence(world: CheckedWorld) -> list[str]:
             return [f"the agent or PID 1 of {machine.name} stands still"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
+        if machine.agent.node.view.is_self_fencing:
+            return [f"{machine.name} is about to reset itself"]
         if machine.agent.node.is_failback_delayed:
             return [f"{machine.name} is about to move a unit back"]
         if machine.locks.open or node.state.applications.locks.claims_of(machine.name):
@@ -267,12 +269,9 @@ def _route_problem(node: Node) -> str:
 
 
 def _needs_watchdog(node: Node) -> bool:
-    """Whether a node has an exclusive unit or is self-fencing. If not, a quorum loss must not reset it."""
+    """Whether a node has an exclusive unit. If not, a quorum loss must not reset it."""
     view = node.view
-    return bool(
-        view.is_self_fencing
-        or any(view.is_exclusive(unit) for unit in (*node.tracked_units, *view.live_units))
-    )
+    return any(view.is_exclusive(unit) for unit in (*node.tracked_units, *view.live_units))
 
 
 def _divergence_of(world: CheckedWorld, node: Node, unit: UnitName) -> str:
