@@ -232,29 +232,36 @@ def divergence(world: CheckedWorld) -> list[str]:
         return ["there is no leader"]
     node = leader.agent.node
     for machine in world.machines.values():
-        is_here = machine.is_agent_wanted and not machine.is_going_down
-        if not world.is_settled(machine.name) or not is_here:
-            return [f"{machine.name} is not online and up to date"]
-        assert machine.agent is not None
-        if machine.agent.is_frozen or machine.services.is_hung:
-            return [f"the agent or PID 1 of {machine.name} stands still"]
-        if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
-            return [f"{machine.name} is busy"]
-        if machine.agent.node.view.is_self_fencing:
-            return [f"{machine.name} is about to reset itself"]
-        if machine.agent.node.is_failback_delayed:
-            return [f"{machine.name} is about to move a unit back"]
-        if machine.locks.open or node.state.applications.locks.claims_of(machine.name):
-            return [f"{machine.name} holds a lock or waits for one"]
-        if machine.watchdog.is_armed and not _needs_watchdog(machine.agent.node):
-            return [f"the watchdog of {machine.name} is armed needlessly"]
-        if problem := _route_problem(machine.agent.node):
-            return [f"{machine.name} {problem}"]
+        if reason := _unrest_of(world, machine, node):
+            return [reason]
     reasons = (
         _divergence_of(world, node, unit) or _log_mismatch(world, row)
         for unit, row in node.state.rows.items()
     )
     return [*filter(None, reasons), *world.colocations.left_behind()]
+
+
+def _unrest_of(world: CheckedWorld, machine: Machine, leader: Node) -> str:
+    """Return why a machine is not idle, or ""."""
+    is_here = machine.is_agent_wanted and not machine.is_going_down
+    if not world.is_settled(machine.name) or not is_here:
+        return f"{machine.name} is not online and up to date"
+    assert machine.agent is not None
+    if machine.agent.is_frozen or machine.services.is_hung:
+        return f"the agent or PID 1 of {machine.name} stands still"
+    if machine.agent.node.state.applied != leader.state.applied or machine.services.is_busy():
+        return f"{machine.name} is busy"
+    if machine.agent.node.view.is_self_fencing:
+        return f"{machine.name} is about to reset itself"
+    if machine.agent.node.is_failback_delayed:
+        return f"{machine.name} is about to move a unit back"
+    if machine.locks.open or leader.state.applications.locks.claims_of(machine.name):
+        return f"{machine.name} holds a lock or waits for one"
+    if machine.watchdog.is_armed and not _needs_watchdog(machine.agent.node):
+        return f"the watchdog of {machine.name} is armed needlessly"
+    if problem := _route_problem(machine.agent.node):
+        return f"{machine.name} {problem}"
+    return ""
 
 
 def _route_problem(node: Node) -> str:
