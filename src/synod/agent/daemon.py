@@ -320,7 +320,9 @@ class Daemon:
 
     async def know(self, unit: UnitName) -> None:
         """Read the annotation of a unit that PID 1 has not loaded yet."""
-        await self._unit_monitor.know(unit)
+        view = self.member.node.view if self.member is not None else None
+        is_new = view is not None and not view.is_booting and not view.state.is_adopted(unit)
+        await self._unit_monitor.know(unit, awaits_first_read=is_new)
 
     async def daemon_reload(self) -> None:
         """Run a daemon-reload. The unit monitor reads the annotations afterwards."""

@@ -28,3 +28,17 @@ def test_init_and_join_use_the_files_as_they_are(new_lab: Cluster) -> None:
         assert "not in effect" not in cluster.run(node, "synodctl", "status").stdout
     cluster.lab.write("node2", FILE, f"[Cluster]\nPort={PORT}\nLeaseSec=30s\n")
     assert "LeaseSec= in synod.conf is not in effect" in cluster.run("node2", "synodctl", "status").stdout
+
+
+@pytest.mark.parametrize("program", ["systemctl", "synodctl"])
+def test_a_new_unit_starts_while_a_new_agent_reads_its_annotations(new_lab: Cluster, program: str) -> None:
+    """As after an init that has restarted the agent. The other units make that read last."""
+    cluster, unit = new_lab, "[X-Synod]\n[Service]\nExecStart=/bin/sleep infinity\n"
+    cluster.ok("node1", "systemctl", "start", "synod.service")
+    cluster.ok("node1", "synodctl", "init", "--name", "test")
+    cluster.ok("node1", "systemctl", "stop", "synod.service")
+    for number in range(300):
+        cluster.lab.write("node1", f"/etc/systemd/system/new{number}.service", unit)
+    cluster.ok("node1", "systemctl", "daemon-reload")
+    cluster.ok("node1", "sh", "-c", f"systemctl start synod.service && {program} start new7.service")
+    cluster.wait(lambda: cluster.active("new7.service") == ["node1"], "it runs")

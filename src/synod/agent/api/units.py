@@ -46,6 +46,14 @@ async def _introduced(call: Call, params: UnitParams) -> UnitName:
     return unit
 
 
+async def _prepare_start(call: Call, units: tuple[UnitName, ...]) -> None:
+    """Let the log learn of new units, whose start it would refuse. A start may directly follow a reload."""
+    await call.member.unit_names.introduce(units)
+    for unit in units:
+        await call.agent.know(unit)
+    await call.member.unit_names.await_own_reports(units)
+
+
 async def _queried(call: Call, params: UnitParams) -> UnitName:
     """Return the unit of a query. Introducing it adds a row to the log, which not every user may cause."""
     return UnitName(params["unit"]) if call.client.is_restricted else await _introduced(call, params)
@@ -97,8 +105,8 @@ async def why(call: Call, params: UnitParams) -> Explanation:
 @serves(methods.START)
 async def start(call: Call, params: JobParams) -> Pending[None]:
     """Start a unit, which PID 1 need not have loaded yet."""
-    unit = await _introduced(call, params)
-    await call.agent.know(unit)
+    unit = UnitName(params["unit"])
+    await _prepare_start(call, (unit,))
     return call.submit(requests.StartUnits(unit=unit, is_waiting=params.get("wait", False), user=call.user))
 
 
@@ -108,9 +116,7 @@ async def start_together(call: Call, params: TogetherParams) -> Pending[None]:
     units = tuple(map(UnitName, params["units"]))
     if not units:
         raise UsageError("'units' is empty; name at least one unit")
-    await call.member.unit_names.introduce(units)
-    for unit in units:
-        await call.agent.know(unit)
+    await _prepare_start(call, units)
     return call.submit(requests.StartTogether(unit=units[0], along=units[1:], user=call.user))
 
 

@@ -255,15 +255,17 @@ class UnitMonitor:
         units = (row.unit for row in await self.manager.list_units(["*"]) if row.is_running)
         return [unit for unit in units if not unit.endswith((".device", ".scope", ".slice"))]
 
-    async def know(self, unit: UnitName) -> None:
+    async def know(self, unit: UnitName, *, awaits_first_read: bool = False) -> None:
         """Pass a new annotation to the engine, before the engine decides about a request for its unit.
 
         A start may directly follow the daemon-reload that annotates the unit, or name a new instance.
+        The first read may take long, so a request waits for it only with ``awaits_first_read``. That is for
+        a unit that the log lacks, whose start would be refused.
         """
         template = template_of(unit)
         if template is not None and unit not in self._mentioned:
             self._mentioned[unit] = None
-        elif self._reported is None or unit in self._reported:
+        elif unit in (self._reported or ()) or (self._reported is None and not awaits_first_read):
             return
         if template not in self.templates:
             gated = self._generated.units() or ()

@@ -91,6 +91,14 @@ class UnitNames:
                     while self._nodes_with(unit) - view.row(unit).reports.keys():  # noqa: ASYNC110
                         await asyncio.sleep(POLL_SEC)
 
+    async def await_own_reports(self, units: Sequence[UnitName]) -> None:
+        """Wait up to INTRODUCE_SEC until the log has those of the units that this node has just read."""
+        view = self._view
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(INTRODUCE_SEC):
+                while any(one in view.specs and not view.row(one).reports for one in units):  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_SEC)
+
     def _reports(self) -> list[ReportNames]:
         nodes, reports = self._view.state.nodes, self._view.state.files.names
         return [report for name, report in reports.items() if name in nodes and nodes[name].is_worker]
