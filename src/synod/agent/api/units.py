@@ -47,7 +47,7 @@ async def _introduced(call: Call, params: UnitParams) -> UnitName:
 
 
 async def _prepare_start(call: Call, units: tuple[UnitName, ...]) -> None:
-    """Let the log learn of new units, whose start it would refuse. A start may directly follow a reload."""
+    """Wait until new annotations of these units are in the log, which refuses to start an unknown unit."""
     await call.member.unit_names.introduce(units)
     for unit in units:
         await call.agent.know(unit)

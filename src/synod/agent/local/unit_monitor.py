@@ -259,8 +259,8 @@ class UnitMonitor:
         """Pass a new annotation to the engine, before the engine decides about a request for its unit.
 
         A start may directly follow the daemon-reload that annotates the unit, or name a new instance.
-        The first read may take long, so a request waits for it only with ``awaits_first_read``. That is for
-        a unit that the log lacks, whose start would be refused.
+        A new agent may need seconds to read all annotations. This waits for that only with
+        ``awaits_first_read``, which the caller sets if the log does not know the unit.
         """
         template = template_of(unit)
         if template is not None and unit not in self._mentioned:

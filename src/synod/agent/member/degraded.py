@@ -14,7 +14,7 @@ Invariant 2: if the watchdog is armed, exclusive units are stopped in order befo
     shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
     The holders of enforced locks count as exclusive units.
 Invariant 3: the units of expiring tickets always stop in that way, because nothing renews their leases.
-Invariant 4: while the daemon keeps trying, a floating unit stops when a unit that it follows has ended.
+Invariant 4: between the attempts to leave this mode, floating units that have lost a provider are stopped.
 """
 
 import asyncio
@@ -135,7 +135,7 @@ class DegradedMode:
                     await self._manager.stop_unit(unit, urgent=True)
 
     async def _has_lost_provider(self, spec: UnitSpec) -> bool:
-        """As in the engine, only BindsTo= rules out a provider that its own condition has skipped."""
+        """Whether a unit in ColocateWith= has failed, or is inactive and also in BindsTo=."""
         states = await asyncio.gather(*map(self._jobs.read, spec.colocate_with))
         ended = (seen for seen in states if seen.is_gone and not seen.is_batch)
         return any(seen.active == "failed" or seen.unit in spec.binds_to for seen in ended)

@@ -92,7 +92,7 @@ class UnitNames:
                         await asyncio.sleep(POLL_SEC)
 
     async def await_own_reports(self, units: Sequence[UnitName]) -> None:
-        """Wait up to INTRODUCE_SEC until the log has those of the units that this node has just read."""
+        """Wait up to INTRODUCE_SEC until the log has this node's annotations of these units."""
         view = self._view
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(INTRODUCE_SEC):

@@ -169,7 +169,7 @@ class StartRequests:
         (self._boot_gates.add if self._view.is_booting else self._boot_gates.discard)(unit)
 
     def boot_over(self) -> None:
-        """Record the end of the boot, to which every await belongs that has a job by now."""
+        """Record the end of the boot. Every await that has a job by now belongs to the boot."""
         self._booted_at = self._view.now
         for unit in self._view.specs:  # if its start was canceled, its gate may not have called
             self.stale_awaits.inherit(unit, is_of_boot=True)

@@ -296,7 +296,7 @@ class ExclusiveRun:
     is_start_admitted: bool = False
     """The unit's start job has found the gate open, so it will make no request, whoever has enqueued it."""
     kept_failure: str = ""
-    """The failure for which the unit was being stopped when it became unwanted; until its next start."""
+    """The failure that began a stop, kept across reset() for the release. The next start clears it."""
 
     @property
     def is_starting(self) -> bool:

@@ -58,7 +58,7 @@ _DAEMONS: Final = {
     ),
     "ocf:heartbeat:lvmlockd": Native(
         unit="lvmlockd.service",
-        # The package synod-dlm refuses a stop. Here the cluster first stops the units that need the daemon.
+        # The package synod-dlm sets this to yes, which would also refuse the agent's stop jobs.
         lines=["[Unit]", "RefuseManualStop=no"],
         difference="set use_lvmlockd = 1 in lvm.conf(5) yourself",
     ),
