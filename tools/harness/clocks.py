@@ -28,7 +28,7 @@ def shift_agent_clock(cluster: Cluster, node: str, offset: str) -> None:
         raise LabError("cannot shift a clock; try: apt install libfaketime")
     shutil.copy(LIBRARY, cluster.path(node, _COPY))
     variables = f"LD_PRELOAD={_COPY} FAKETIME={offset} FAKETIME_DONT_FAKE_MONOTONIC=1"
-    # Otherwise Python's threads spin, and the agent stalls for seconds: findings/libfaketime-timed-waits.sh
+    # Otherwise threads spin, and the agent stalls for seconds: tools/findings/libfaketime-timed-waits.sh
     variables += " FAKETIME_FORCE_MONOTONIC_FIX=0"
     cluster.write_units({"synod.service.d/clock.conf": f"[Service]\nEnvironment={variables}\n"}, [node])
     cluster.lab.write(node, "/usr/lib/python3/dist-packages/faketime.pth", _SLEEP_WITH_SELECT)

@@ -224,7 +224,7 @@ async def test_cancelling_run_fails_pending_calls(daemon, systemd, eventually):
 
 
 async def test_a_full_send_buffer_does_not_end_the_connection(tmp_path: Path) -> None:
-    """Both libraries disconnect at EAGAIN (findings/dbus-fast-full-socket-disconnects.sh)."""
+    """Both libraries disconnect at EAGAIN (tools/findings/dbus-fast-full-socket-disconnects.sh)."""
     argv = ("dbus-daemon", "--session", "--print-address", f"--address=unix:dir={tmp_path.parent}")
     daemon = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE)
     try:

@@ -248,7 +248,7 @@ def test_an_administrator_can_accept_a_copy_without_its_peer(module_lab: Cluster
     wait_primary(cluster, "node2")
     assert records(cluster, "node2") == ["remote"] * 2
     cluster.lab.heal()
-    wait_warning(cluster, "is in split brain, and is not promoted on 'node1';")  # see findings/
+    wait_warning(cluster, "is in split brain, and is not promoted on 'node1';")  # see tools/findings/
     end_split_brain(cluster, victim="node1")
 
 

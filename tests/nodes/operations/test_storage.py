@@ -39,7 +39,7 @@ def test_a_restart_of_the_iscsi_login_takes_no_disk_from_under_a_file_system(rec
 
 
 def test_an_nfs_lock_survives_a_second_client_that_reclaims_later() -> None:
-    """It does not with delegations; see findings/nfs-reclaim-with-delegation-loses-lock.sh."""
+    """It does not with delegations; see tools/findings/nfs-reclaim-with-delegation-loses-lock.sh."""
     (recipe,) = select(RECIPES, "nfs", "recipe")
     with installed(recipe, deb()) as bed:
         cluster, (target,) = bed.cluster, set(SERVERS) - {bed.server()}

@@ -189,7 +189,7 @@ def complaints(status: int, output: str) -> list[str]:
     """Return what fsck.gfs2(8) has found, except for wrong counters of df(1).
 
     Linux 7.2.7 loses changes of those after the replay of a journal, also under dlm_controld; see
-    findings/gfs2-replay-loses-statfs-changes.sh.
+    tools/findings/gfs2-replay-loses-statfs-changes.sh.
     """
     rest, drifts = _STATFS.subn("", output)
     lines = [line for line in map(str.strip, rest.splitlines()) if line and not _PROGRESS.fullmatch(line)]

@@ -6,8 +6,8 @@ the same sender. It includes the number of disks, so that both count the same ma
 
 The daemon of sbd is not used. Without Pacemaker, it resets every node that loses the disks.
 
-"sbd message" succeeds even if its write fails (findings/sbd-message-ignores-failed-write.sh). So a message
-counts from the moment at which it is read back, and must still be there after msgwait.
+"sbd message" succeeds even if its write fails (tools/findings/sbd-message-ignores-failed-write.sh). So a
+message counts from the moment at which it is read back, and must still be there after msgwait.
 """
 
 import fcntl

@@ -176,7 +176,7 @@ class Connection(MessageBus):
             written.set_exception(ConnectionResetError("the connection to the bus has ended"))
             return written
         # Not the library's writer. In dbus-fast 1.84 it sends queued messages last in, first out, and
-        # disconnects at EAGAIN (findings/dbus-fast-full-socket-disconnects.sh).
+        # disconnects at EAGAIN (tools/findings/dbus-fast-full-socket-disconnects.sh).
         self._unsent.append((memoryview(msg._marshall(bool(msg.unix_fds))), msg.unix_fds, written))
         if len(self._unsent) == 1:
             self._write()

@@ -192,7 +192,7 @@ class _Machine:
                 router.scripts[state] += member.scripts[state]
             for name, check in member.checks.items():
                 if check.weight and not keeps_weights and name.startswith("script-"):
-                    # findings/keepalived-sync-group-ignores-weighted-script.sh
+                    # tools/findings/keepalived-sync-group-ignores-weighted-script.sh
                     what = f"{check.at.words[0]}: keepalived ignores a weighted script of a group's member"
                     self.dropped.append(check.at.remark(what, "track it in the vrrp_sync_group"))
                 else:
