@@ -214,6 +214,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     for marker in (
+        "core: every `make check-full` runs this test on real nodes",
         "root: needs root, with the right to create namespaces and to mount, but boots no node",
         "slow: `make check-fast` leaves it out",
         "smoke: `make check` runs this test on real nodes, but only on Debian 13",
