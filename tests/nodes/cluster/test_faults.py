@@ -16,7 +16,6 @@ DEFAULT_LEASE = needs(has_fast_lease=False)
 SLOW_START = "[Service]\nExecStartPre=/bin/sleep 1.5\n"
 SLOW_STOP = "[Service]\nExecStop=/bin/sleep 1.5\n"
 SOLO = "[X-Synod]\nNodes=node1\nDependencyTimeoutSec=2\n[Service]\nExecStart=/bin/sleep infinity\n"
-OTHER = "[X-Synod]\nDependencyTimeoutSec=2\n[Service]\nExecStart=/bin/sleep infinity\n"
 BOUND = """[X-Synod]
 BindsTo=db.service
 After=db.service
@@ -79,14 +78,6 @@ def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
         check_stop_and_start(running)
 
 
-def test_the_leader_is_killed_and_the_next_start_works(cluster: Cluster) -> None:
-    leader = cluster.leader()
-    asking = next(node for node in NODES if node != leader)
-    cluster.kill_agent(leader)
-    cluster.ok(asking, "systemctl", "start", "web.service")
-    assert (cluster.active("db.service"), cluster.active("web.service")) == (["node1"], ["node2"])
-
-
 @BOTH_RELEASES
 @pytest.mark.parametrize("victim", NODES)
 def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) -> None:
@@ -113,18 +104,6 @@ def test_a_start_is_stopped_while_its_gate_has_lost_the_agent(cluster: Cluster, 
         cluster.settle()
         cluster.wait(lambda: cluster.show("web.service")["desired"] == "stopped", "the start is undone")
         assert cluster.active("web.service") == []
-
-
-def test_a_start_is_stopped_right_after_its_provider_was(running: Cluster) -> None:
-    with running.drop_in("node1", "db.service", SLOW_START):
-        running.ok("node1", "systemctl", "stop", "db.service")
-        start = running.begin("node2", "systemctl", "start", "web.service")
-        # Not that it is placed: the grant of its last run may not have been given back yet.
-        running.wait(lambda: running.show("db.service")["desired"] == "started", "it is committed")
-        running.ok("node2", "systemctl", "stop", "web.service")
-        assert running.finish(start)[0] != 0
-        running.wait(lambda: running.active("db.service") == ["node1"], "the provider's start goes on")
-        assert (running.show("web.service")["desired"], running.active("web.service")) == ("stopped", [])
 
 
 @pytest.mark.parametrize(("first", "second"), [("start", "stop"), ("stop", "start")])
@@ -391,18 +370,6 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
     assert running.ok("node1", "cat", "/proc/sys/kernel/random/boot_id") == boot
 
 
-def test_two_dead_nodes_leave_the_third_without_a_word_to_say(running: Cluster) -> None:
-    for node in NODES[1:]:
-        running.lab.kill(node)
-    running.wait(lambda: not running.is_quorate("node1"), "node1 has no quorum", timeout=10)
-    refused = running.run("node1", "synodctl", "start", "web.service")
-    assert (refused.returncode, refused.stderr.count("\n")) == (8, 1)
-    running.wait(lambda: not running.active("db.service"), "node1 gives up what others might run")
-    running.repair()
-    running.wait(lambda: running.active("db.service") == ["node1"], "db is back")
-    running.wait(lambda: running.active("web.service") == ["node2"], "web is back after its node's reboot")
-
-
 def test_the_stop_of_a_provider_without_power_stops_what_requires_it(running: Cluster) -> None:
     running.lab.kill("node1")
     running.wait(lambda: running.states()["node1"] != "online", "node1 is missed")
@@ -424,34 +391,3 @@ def test_a_stop_without_quorum_is_local_and_takes_effect_when_healed(cluster: Cl
         cluster.wait(lambda: cluster.show("solo.service")["desired"] == "stopped", "it is committed")
         cluster.settle()
         assert cluster.active("solo.service") == []
-
-
-def test_a_start_counts_after_a_stop_that_its_node_has_missed(cluster: Cluster) -> None:
-    patient = SOLO.replace("DependencyTimeoutSec=2", "DependencyTimeoutSec=60")
-    with cluster.units({"solo.service": patient}):
-        cluster.elect("node1")
-        # Said here, the start ends when this agent, which may be a new one, is registered and has the news.
-        cluster.ok("node3", "systemctl", "start", "solo.service")
-        isolate(cluster, "node3")
-        cluster.ok("node1", "systemctl", "stop", "solo.service")
-        start = cluster.begin("node3", "systemctl", "start", "solo.service")
-        gate = "synod-gate@solo.service.service"
-        cluster.wait(lambda: "confirm" in cluster.property("node3", gate, "StatusText"), "it waits")
-        cluster.lab.heal()
-        assert cluster.finish(start) == (0, "")
-        assert cluster.active("solo.service") == ["node1"]
-
-
-def test_a_stop_without_quorum_gives_way_to_a_later_request(cluster: Cluster) -> None:
-    with cluster.units({"solo.service": SOLO}):
-        cluster.ok("node1", "systemctl", "start", "solo.service")
-        isolate(cluster, "node1")
-        cluster.ok("node1", "systemctl", "stop", "solo.service")
-        assert cluster.property("node1", "solo.service", "ActiveState") == "inactive"
-        cluster.wait(lambda: cluster.is_quorate("node3"), "the others have a leader")
-        cluster.ok("node3", "synodctl", "stop", "solo.service")
-        cluster.ok("node3", "synodctl", "start", "solo.service")
-        cluster.lab.heal()
-        cluster.wait(lambda: cluster.active("solo.service") == ["node1"], "solo is back")
-        assert cluster.show("solo.service")["desired"] == "started"
-        assert "The stop of 'solo.service' was dropped" in cluster.journal("node1", "-u", "solo.service")

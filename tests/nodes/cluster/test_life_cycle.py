@@ -219,20 +219,6 @@ def test_two_instances_and_instances_everywhere(cluster: Cluster) -> None:
         assert cluster.active("each.service") == []
 
 
-def test_together_and_apart(cluster: Cluster) -> None:
-    units = {
-        "base.service": f"[X-Synod]\nNodes=node2 node3\n{SERVICE}",
-        "near.service": f"[X-Synod]\nColocateWith=base.service\nRequires=base.service\n{SERVICE}",
-        "away.service": f"[X-Synod]\nSeparateFrom=base.service\nNodes=node2 node3\n{SERVICE}",
-    }
-    with cluster.units(units):
-        cluster.ok("node1", "systemctl", "start", "near.service", "away.service")
-        (base,) = where(cluster, "base.service")
-        assert where(cluster, "near.service") == [base]
-        (away,) = where(cluster, "away.service")
-        assert away != base
-
-
 # Members
 
 

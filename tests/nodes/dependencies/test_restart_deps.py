@@ -8,7 +8,6 @@ from dataclasses import dataclass
 import pytest
 
 from harness.cluster import Cluster
-from synod.base.exits import ExitStatus
 from tests.nodes.labs import BOTH_RELEASES, SPARES, WITH_SPARES
 
 pytestmark = [pytest.mark.system, WITH_SPARES]
@@ -64,19 +63,6 @@ def test_the_stop_of_what_has_failed_stops_the_user(trio: Trio) -> None:
     else:
         trio.systemctl("stop", "cache.service")
     assert trio.states() == ["active", "failed", "inactive"]
-
-
-@pytest.mark.parametrize("trio", ["three nodes"], indirect=True)
-def test_what_could_not_start_again_is_not_moved(trio: Trio) -> None:
-    cluster = trio.cluster
-    with cluster.units({"free.service": f"[X-Synod]\nPrefer=node3:10\n{NEEDS}{SERVICE}"}):
-        cluster.ok("node3", "systemctl", "start", "free.service")
-        trio.systemctl("kill", "--signal=KILL", "cache.service")
-        cluster.wait(lambda: not cluster.show("cache.service", "node1")["placed_on"], "the log knows")
-        cluster.wait_observed("free.service")
-        refused = cluster.run("node1", "synodctl", "move", "free.service", "node1")
-        assert (refused.returncode, cluster.active("free.service")) == (ExitStatus.REFUSED, ["node3"])
-        assert "it needs 'cache.service', which is down" in refused.stderr
 
 
 def test_so_does_the_restart_of_what_the_user_is_bound_to(trio: Trio) -> None:

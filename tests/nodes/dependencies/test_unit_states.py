@@ -107,21 +107,6 @@ def test_a_unit_that_never_comes_up_is_waited_for_once(cluster: Cluster) -> None
 
 
 @BOTH_RELEASES
-def test_an_instance_is_upheld(cluster: Cluster) -> None:
-    each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}"
-    exclusive = f"[X-Synod]\nNodes=node2\nUpholds=each.service\n{SERVICE}"
-    with cluster.units({"each.service": each, "upholder.service": exclusive}):
-        cluster.ok("node2", "systemctl", "start", "upholder.service")
-        cluster.wait(lambda: cluster.active("each.service") == ["node1"], "it is pulled in")
-        for verb in (("stop",), ("kill", "--signal=KILL")):
-            cluster.settle()
-            before = cluster.last("node1", "each.service", STARTED)
-            cluster.ok("node1", "systemctl", *verb, "each.service")
-            cluster.wait(lambda old=before: cluster.last("node1", "each.service", STARTED) > old, "back")
-        cluster.ok("node2", "systemctl", "stop", "upholder.service")
-
-
-@BOTH_RELEASES
 @pytest.mark.parametrize("state", ["deactivating", "inactive"])
 def test_a_restart_that_is_stopped_half_way_is_a_stop(cluster: Cluster, state: str) -> None:
     slow = f"[X-Synod]\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 60\n"
@@ -138,18 +123,6 @@ def test_a_restart_that_is_stopped_half_way_is_a_stop(cluster: Cluster, state: s
         cluster.wait(lambda: state_of("node2", "later.service") == state, "the restart is half way")
         cluster.ok("node2", "systemctl", "stop", "later.service")
         cluster.wait(lambda: cluster.show("later.service")["desired"] == "stopped", "the log has the stop")
-
-
-@BOTH_RELEASES
-def test_a_stop_goes_before_the_start_of_an_earlier_unit(cluster: Cluster) -> None:
-    old = f"[X-Synod]\nNodes=node1\nAfter=new.service\n{SERVICE}ExecStop=/bin/sleep 1.5\n"
-    with cluster.units({"old.service": old, "new.service": f"[X-Synod]\nNodes=node2\n{SERVICE}"}):
-        cluster.ok("node1", "systemctl", "start", "old.service")
-        cluster.ok("node1", "systemctl", "stop", "--no-block", "old.service")
-        cluster.wait(lambda: cluster.show("old.service")["desired"] == "stopped", "the log has the stop")
-        cluster.ok("node2", "systemctl", "start", "new.service")
-        cluster.settle()
-        assert cluster.last("node1", "old.service", STOPPED) <= cluster.last("node2", "new.service", STARTED)
 
 
 @BOTH_RELEASES

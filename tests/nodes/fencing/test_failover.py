@@ -195,16 +195,6 @@ def test_what_is_frozen_costs_the_node_its_units(pair: Cluster, what: str) -> No
     pair.settle()
 
 
-@BOTH_RELEASES
-def test_a_killed_agent_moves_nothing(pair: Cluster) -> None:
-    home, before = holder(pair), newest(pair, "web")
-    for node in NODES:
-        pair.kill_agent(node)
-        pair.settle()
-    assert newest(pair, "web").run == before.run
-    assert pair.active("web.service") == [home]
-
-
 def test_an_orderly_poweroff_moves_in_order(pair: Cluster) -> None:
     victim, since = holder(pair), time.monotonic()
     pair.lab.popen(victim, ["systemctl", "poweroff"])

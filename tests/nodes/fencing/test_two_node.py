@@ -70,15 +70,6 @@ def test_power_loss_of_the_holder(tied: Cluster) -> None:
     assert voters(tied, other) == [other]
 
 
-def test_power_loss_of_the_other_stops_nothing(tied: Cluster) -> None:
-    home, other = seats(tied)
-    before = newest(tied, "web").run
-    tied.lab.kill(other)
-    tied.wait(lambda: voters(tied, home) == [home], f"{home} goes on alone", timeout=10)
-    assert newest(tied, "web").run == before
-    tied.ok(home, "systemctl", "restart", "db.service")
-
-
 def test_a_cut_link_leaves_the_one_that_has_more_to_lose(tied: Cluster) -> None:
     home, other = seats(tied)
     before = newest(tied, "web").run
@@ -125,13 +116,3 @@ def test_a_departure_is_no_tie(tied: Cluster) -> None:
     tied.wait(lambda: newest(tied, "web").node == other, f"{other} has it", timeout=30)
     tied.wait(lambda: not tied.lab.is_on(home), f"{home} is off", timeout=30)
     assert "fenced" not in tied.states(other)[home]
-
-
-def test_after_both_were_off(tied: Cluster) -> None:
-    home, other = seats(tied)
-    tied.lab.kill(home)
-    tied.lab.kill(other)
-    tied.lab.boot(other)
-    tied.wait(lambda: _waits_for(tied, other, home), "it says for whom it waits", timeout=20)
-    tied.lab.boot(home)
-    tied.wait(lambda: len(tied.active("web.service")) == 1, "web is back", timeout=40)

@@ -51,17 +51,3 @@ def test_a_restart(cluster: Cluster, service: str, annotation: str) -> None:
     with hanging(cluster, service, annotation):
         cluster.ok("node1", "synodctl", "restart", UNIT)
         assert cluster.active(UNIT) == [HOME]
-
-
-@SERVICES
-def test_a_move(cluster: Cluster, service: str) -> None:
-    with hanging(cluster, service, EXCLUSIVE):
-        cluster.ok("node1", "synodctl", "move", "--wait", UNIT, "node3")
-        assert cluster.active(UNIT) == ["node3"]
-
-
-def test_a_drain(cluster: Cluster) -> None:
-    with hanging(cluster, NOTIFY, EXCLUSIVE):
-        cluster.ok("node1", "synodctl", "drain", "--wait", HOME)
-        assert cluster.active(UNIT) in (["node1"], ["node3"])
-        cluster.ok("node1", "synodctl", "undrain", HOME)

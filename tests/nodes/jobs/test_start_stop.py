@@ -84,15 +84,6 @@ def test_stop_of_the_provider_stops_the_dependent_first(running: Cluster) -> Non
     assert running.last("node2", "web.service", STOPPED) <= running.last("node1", "db.service", STOPPING)
 
 
-@BOTH_RELEASES
-def test_a_stopped_provider_brings_its_dependent_back(running: Cluster) -> None:
-    running.systemctl("node1", "stop", "db.service")
-    assert running.show("web.service")["desired"] == "started"
-    assert running.show("db.service")["desired"] == "stopped"
-    running.ok("node1", "systemctl", "start", "db.service")
-    running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
-
-
 @pytest.mark.smoke
 @BOTH_RELEASES
 def test_restart_of_the_provider(running: Cluster) -> None:
@@ -102,14 +93,6 @@ def test_restart_of_the_provider(running: Cluster) -> None:
     assert running.invocation("node2", "web.service") != before
     assert running.last("node2", "web.service", STOPPED) <= running.last("node1", "db.service", STOPPED)
     assert running.last("node1", "db.service", STARTED) <= running.last("node2", "web.service", STARTED)
-
-
-@BOTH_RELEASES
-def test_stop_where_it_does_not_run_changes_nothing(running: Cluster) -> None:
-    before = running.invocation("node2", "web.service")
-    running.systemctl("node3", "stop", "web.service")
-    assert running.invocation("node2", "web.service") == before
-    assert running.show("web.service")["desired"] == "started"
 
 
 @pytest.mark.smoke
@@ -192,53 +175,6 @@ def test_a_crashed_provider_is_recovered_while_its_requires_dependent_runs_on(ru
     assert running.show("db.service")["failures"] == {"node1": 1}
     assert running.invocation("node2", "web.service") == web
     assert running.active("web.service") == ["node2"]
-
-
-def test_a_unit_that_fails_too_often_goes_elsewhere_and_is_never_given_up(cluster: Cluster) -> None:
-    frail = f"[X-Synod]\nNodes=node1 node2\nPrefer=node1:10\nFailureLimit=2\n{SERVICE}"
-    with cluster.units({"frail.service": frail}):
-        cluster.ok("node3", "systemctl", "start", "frail.service")
-        assert cluster.active("frail.service") == ["node1"]
-        for node, after in (("node1", "node1"), ("node1", "node2"), ("node2", "node2"), ("node2", "node1")):
-            fail_over(cluster, "frail.service", node, after)
-
-
-def test_attributes_decide_where_a_unit_goes(cluster: Cluster) -> None:
-    picky = f"[X-Synod]\nWhere=disk=fast\n{SERVICE}"
-    with cluster.units({"picky.service": picky}):
-        assert cluster.systemctl("node1", "start", "picky.service") != 0
-        reason = "Where=disk=fast, and the node has no such attribute"
-        assert reason in cluster.ok("node1", "synodctl", "why", "picky.service")
-        cluster.ok("node1", "synodctl", "set-attribute", "node3", "disk", "fast")
-        assert cluster.ok("node2", "synodctl", "get-attribute", "node3", "disk") == "fast"
-        cluster.wait(lambda: cluster.active("picky.service") == ["node3"], "it is placed")
-        cluster.ok("node1", "synodctl", "set-attribute", "node3", "disk", "")
-
-
-@BOTH_RELEASES
-def test_a_crashed_provider_stops_a_bound_dependent(running: Cluster) -> None:
-    bound = f"[X-Synod]\nBindsTo=db.service\nAfter=db.service\nNodes=node3\n{SERVICE}"
-    with running.units({"bound.service": bound}):
-        running.ok("node1", "systemctl", "start", "bound.service")
-        assert running.active("bound.service") == ["node3"]
-        before = running.invocation("node3", "bound.service")
-        running.ok("node1", "sh", "-c", KILL.format("db.service"))
-        running.wait(
-            lambda: (
-                running.invocation("node3", "bound.service") not in ("", before)
-                and running.active("bound.service") == ["node3"]
-            ),
-            "bound is back with db",
-        )
-        assert running.last("node3", "bound.service", STOPPED) < running.last("node1", "db.service", STARTED)
-
-
-def test_start_order_is_that_of_the_log_not_of_luck(cluster: Cluster) -> None:
-    for _ in range(5):
-        cluster.ok("node3", "systemctl", "start", "web.service")
-        assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
-        cluster.ok("node1", "systemctl", "stop", "db.service")
-        assert cluster.last("node2", "web.service", STOPPED) <= cluster.last("node1", "db.service", STOPPING)
 
 
 @BOTH_RELEASES

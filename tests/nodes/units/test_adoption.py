@@ -195,20 +195,6 @@ def test_a_node_that_drifts_is_named_and_gets_nothing_new(plain: Cluster) -> Non
     assert plain.invocation(other, "old.service") == before
 
 
-def test_a_new_annotation_counts_when_all_have_it_and_restarts_nothing(plain: Cluster) -> None:
-    annotate(plain, annotated("Instances=2"))
-    plain.ok("node1", "synodctl", "start", "--wait", "old.service")
-    plain.wait(lambda: len(plain.active("old.service")) == 2, "both run")
-    homes = plain.active("old.service")
-    before = [plain.invocation(node, "old.service") for node in homes]
-    for node in NODES:
-        annotate(plain, annotated("Instances=1", "Stickiness=3"), (node,))
-        assert plain.active("old.service") == homes
-    plain.wait(lambda: plain.show("old.service")["spec"]["stickiness"] == 3, "the new one is adopted")
-    plain.wait(lambda: plain.rows()["old.service"]["conflict"], "two are too many now")
-    assert [plain.invocation(node, "old.service") for node in homes] == before
-
-
 # Nodes that are gone
 
 

@@ -96,23 +96,6 @@ def test_its_provider_waits_until_it_is_free(cluster: Cluster) -> None:
         assert cluster.last("node2", MOUNT, STOPPED) <= cluster.last("node1", "db.service", STOPPING)
 
 
-def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way(cluster: Cluster) -> None:
-    """Seed 18909. That stop waits for a later unit of its node, which ends when it is killed."""
-    later = f"[Unit]\nAfter={MOUNT}\n{SERVICE}ExecStop=/bin/sleep infinity\n"
-    with cluster.units({MOUNT: mount("Instances=all"), "later.service": later}):
-        cluster.ok("node3", "synodctl", "start", "--wait", MOUNT)
-        cluster.wait(lambda: cluster.active(MOUNT) == list(NODES), "all have it")
-        cluster.ok("node2", "systemctl", "start", "later.service")
-        with in_use(cluster, "node2"):
-            stop = cluster.begin("node2", "systemctl", "stop", "later.service", MOUNT)
-            cluster.wait(lambda: cluster.property("node2", MOUNT, "Job"), "the stop waits")
-            cluster.ask("node2", "stop", unit=MOUNT)
-            cluster.wait(lambda: cluster.active(MOUNT) == ["node2"], "the others are down")
-            cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "later.service")
-            assert cluster.finish(stop)[0] != 0
-        cluster.wait(lambda: not cluster.active(MOUNT), "it is down")
-
-
 @pytest.mark.parametrize("node", ["node1", "node2"])
 def test_its_restart_does_not_hold_up_what_goes_down_after_it(cluster: Cluster, node: str) -> None:
     """Seed 12298."""

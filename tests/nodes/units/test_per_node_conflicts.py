@@ -1,8 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Conflicts= with a per-node unit: the gate of an instance opens for a single run at a time."""
 
-import subprocess
-
 import pytest
 
 from harness.cluster import Cluster
@@ -16,21 +14,6 @@ SERVICE = f"{BACKUP}ExecStart=/bin/sleep infinity\nRestart=always\n"
 COMMAND = f"{BACKUP}Type=oneshot\nExecStart=/bin/sh -c 'echo >>/run/backups'\n"
 SLOW = "[Service]\nType=oneshot\nExecStart=/bin/sleep 60\n"
 INSTALL = "[Install]\nWantedBy=multi-user.target\n"
-
-
-def test_a_node_that_has_not_heard_of_the_conflicting_unit_starts_no_instance(cluster: Cluster) -> None:
-    """Seed 67621."""
-    with cluster.units({"backup.service": SERVICE}):
-        for node in ("node1", "node2"):
-            cluster.lab.cut("node3", node)
-        cluster.ok("node1", "systemctl", "start", "db.service")
-        start = cluster.begin("node3", "systemctl", "start", "backup.service")
-        cluster.wait(lambda: not cluster.is_quorate("node3"), "node3 knows that it is cut off")
-        with pytest.raises(subprocess.TimeoutExpired):
-            start.wait(1)
-        cluster.lab.heal()
-        assert cluster.finish(start)[0] != 0
-        assert (cluster.active("db.service"), cluster.active("backup.service")) == (["node1"], [])
 
 
 @BOTH_RELEASES

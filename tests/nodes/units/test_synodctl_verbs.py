@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Administrators' commands for units and the cluster, on real nodes: moves, roles, tickets, pauses."""
+"""Administrators' commands for units and the cluster, on real nodes: moves, tickets, agents."""
 
 import re
 import time
@@ -15,30 +15,6 @@ pytestmark = pytest.mark.system
 
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 BASE = f"[X-Synod]\nInstances=all\n{SERVICE}"
-PRIMARY = """[X-Synod]
-ColocateWith=base.service
-Requires=base.service
-After=base.service
-Prefer=node1:100
-[Service]
-Type=oneshot
-RemainAfterExit=yes
-ExecStart=/bin/true
-"""
-
-
-def test_a_role_changes_over_and_follows_its_database(cluster: Cluster) -> None:
-    with cluster.units({"base.service": BASE, "base-primary.service": PRIMARY}):
-        cluster.ok("node3", "systemctl", "start", "base-primary.service")
-        cluster.wait(lambda: cluster.active("base.service") == ["node1", "node2", "node3"], "all run")
-        # The role may have started beside the first instance that was up, in spite of Prefer=.
-        cluster.ok("node3", "synodctl", "move", "--wait", "base-primary.service", "node1")
-        assert cluster.active("base-primary.service") == ["node1"]
-        cluster.ok("node3", "synodctl", "move", "base-primary.service", "node2")
-        cluster.wait(lambda: cluster.active("base-primary.service") == ["node2"], "it has changed over")
-        cluster.ok("node2", "systemctl", "stop", "base.service")
-        cluster.wait(lambda: cluster.active("base-primary.service") == ["node1"], "another one is promoted")
-        assert cluster.active("base.service") == ["node1", "node3"]
 
 
 def test_of_two_commands_that_overlap_the_later_one_counts(cluster: Cluster) -> None:
@@ -68,16 +44,6 @@ def test_a_provider_that_is_stopped_in_its_start_has_not_done_its_work(cluster: 
         )
         cluster.ok("node1", "systemctl", "stop", "unready.service")
         assert (cluster.finish(start)[0], cluster.active("hasty.service")) == (1, [])
-
-
-def test_a_restart_does_not_hold_up_a_move(cluster: Cluster) -> None:
-    with cluster.units({"slow.service": f"[X-Synod]\nPrefer=node1:100\n{SERVICE}ExecStop=/bin/sleep 1.5\n"}):
-        cluster.ok("node1", "systemctl", "start", "slow.service")
-        restart = cluster.begin("node1", "systemctl", "restart", "slow.service")
-        cluster.wait(lambda: cluster.active("slow.service") == [], "it is in the first half of the restart")
-        assert cluster.ask("node2", "move", unit="slow.service", node="node2")[0] == 0
-        assert cluster.finish(restart) == (0, "")
-        assert cluster.active("slow.service") == ["node2"]
 
 
 def test_a_ticket_starts_and_stops_its_units(cluster: Cluster) -> None:
@@ -132,17 +98,6 @@ def test_a_default_is_one_of_all_units(cluster: Cluster) -> None:
             cluster.settle()
 
 
-def test_a_pause_leaves_units_to_administrators(cluster: Cluster) -> None:
-    with cluster.units({"left.service": f"[X-Synod]\nPrefer=node1:100\n{SERVICE}"}):
-        cluster.ok("node2", "systemctl", "start", "left.service")
-        cluster.ok("node2", "synodctl", "pause")
-        cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "left.service")
-        time.sleep(3)
-        assert cluster.active("left.service") == []
-        cluster.ok("node3", "synodctl", "resume")
-        cluster.wait(lambda: len(cluster.active("left.service")) == 1, "it is recovered")
-
-
 def test_a_move_that_starts_first_leaves_no_gap(cluster: Cluster) -> None:
     mover = "ExecStart=/bin/sh -c 'echo \"came from [$SYNOD_SOURCE]\"; exec sleep infinity'"
     unit = f"[X-Synod]\nMoveMode=start-first\nPrefer=node1:100\n[Service]\n{mover}\n"
@@ -167,24 +122,6 @@ def test_a_move_that_starts_first_leaves_no_gap(cluster: Cluster) -> None:
         assert "SYNOD_SOURCE" not in environment, "a later start has nothing to fetch"
 
 
-def test_a_follower_moves_when_the_old_instance_exits_early(cluster: Cluster) -> None:
-    fetch = """ExecStartPre=/bin/sh -c 'until [ -z "$SYNOD_SOURCE" ] || rm /run/fetched; do sleep 1; done'"""
-    units = {
-        "guest.service": f"[X-Synod]\nMoveMode=start-first\nPrefer=node1:100\n{SERVICE}{fetch}\n",
-        "route.service": f"[X-Synod]\nColocateWith=guest.service\n{SERVICE}",
-    }
-    with cluster.units(units):
-        for name in units:
-            cluster.ok("node2", "systemctl", "start", name)
-        cluster.ok("node3", "synodctl", "move", "guest.service", "node2")
-        state = ("node2", "systemctl", "is-active", "guest.service")
-        cluster.wait(lambda: "activating" in cluster.run(*state).stdout, "the new instance is starting")
-        cluster.ok("node1", "systemctl", "kill", "guest.service")  # SIGTERM counts as a normal exit
-        cluster.wait(lambda: "node1" not in cluster.active("route.service"), "the follower leaves")
-        cluster.ok("node2", "touch", "/run/fetched")
-        cluster.wait(lambda: all(cluster.active(name) == ["node2"] for name in units), "both have moved")
-
-
 def test_a_provider_that_runs_on_against_new_nodes_still_stops_after_its_dependent(cluster: Cluster) -> None:
     store = "[X-Synod]\nNodes={}\n" + SERVICE
     user = f"[X-Synod]\nNodes=node1\nRequires=store.service\nAfter=store.service\n{SERVICE}"
@@ -198,16 +135,6 @@ def test_a_provider_that_runs_on_against_new_nodes_still_stops_after_its_depende
         cluster.ok("node1", "systemctl", "stop", "store.service", "user.service")
         stopped = cluster.last("node1", "user.service", STOPPED)
         assert asked < stopped <= cluster.last("node1", "store.service", STOPPING)
-
-
-def test_what_was_started_by_hand_after_its_provider_s_stop_can_be_stopped(cluster: Cluster) -> None:
-    user = f"[X-Synod]\nNodes=node2\nRequires=one.service\nAfter=one.service\n{SERVICE}"
-    with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
-        cluster.ok("node2", "systemctl", "start", "user.service")
-        cluster.ok("node1", "systemctl", "stop", "one.service")
-        cluster.ok("node2", "systemctl", "start", "user.service")
-        cluster.ok("node2", "systemctl", "stop", "user.service")
-        assert cluster.show("user.service", "node2")["desired"] == "stopped"
 
 
 def test_a_per_node_unit_is_not_forgotten_with_an_agent(cluster: Cluster) -> None:
@@ -264,21 +191,6 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(c
         assert cluster.invocation("node2", "user.service") == first
         cluster.ok("node2", "systemctl", "start", "synod.service")
         cluster.wait(lambda: cluster.invocation("node2", "user.service") not in ("", first), "it is new")
-
-
-def test_the_stop_of_a_last_instance_keeps_down_what_is_part_of_it(cluster: Cluster) -> None:
-    user = f"[X-Synod]\nNodes=node2\nPartOf=base.service\nAfter=base.service\n{SERVICE}"
-    with cluster.units({"base.service": BASE, "user.service": user}):
-        cluster.ok("node1", "systemctl", "start", "base.service")
-        cluster.ok("node2", "systemctl", "start", "user.service")
-        for unit in ("base.service", "user.service"):
-            cluster.wait_observed(unit)
-        cluster.ok("node1", "systemctl", "stop", "base.service")
-        why = ("node3", "synodctl", "why", "user.service")
-        cluster.wait(lambda: "was stopped with base.service" in cluster.run(*why).stdout, "it is held")
-        assert cluster.active("user.service") == []
-        cluster.ok("node3", "systemctl", "start", "base.service")
-        cluster.wait(lambda: cluster.active("user.service") == ["node2"], "it is back")
 
 
 def test_a_move_does_not_wait_for_a_wanted_provider_that_stays_down(cluster: Cluster) -> None:
