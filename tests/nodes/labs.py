@@ -38,6 +38,7 @@ needs: Final = pytest.mark.needs
 BOTH_RELEASES: Final = needs(releases=RELEASES)
 """For what depends on the version of systemd or of the bus. Other tests run on the newer release."""
 OLD_RELEASE: Final = needs(releases=RELEASES[:1])
+NEW_RELEASE: Final = needs(releases=RELEASES[-1:])
 FAST_LEASE: Final = needs(has_fast_lease=True)
 """For a test that waits for the end of a lease, or shows that a fault does not outlast one."""
 WITH_SPARES: Final = needs(nodes=len(NODES) + len(SPARES))

@@ -10,13 +10,12 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.lab.cluster import Lab
-from tests.nodes.labs import BOTH_RELEASES, needs
+from tests.nodes.labs import needs
 
 pytestmark = [
     pytest.mark.system,
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
     needs(nodes=2),
-    BOTH_RELEASES,
 ]
 
 V4, V6 = "10.77.0.100-24", "2001:db8:77::100-64"

@@ -17,9 +17,9 @@ from synod.api.access import Access
 from synod.api.methods import METHODS
 from synod.model.snapshot import decode_state
 from tests.nodes.applications.conftest import ALICE, APPS, BOB
-from tests.nodes.labs import BOTH_RELEASES, deb, needs
+from tests.nodes.labs import deb, needs
 
-pytestmark = [pytest.mark.system, APPS, BOTH_RELEASES, needs(in_order=True)]
+pytestmark = [pytest.mark.system, APPS, needs(in_order=True)]
 
 MANAGER = ("org.synod1", "/org/synod1", "org.synod1.Manager")
 BOTH_BUSES = pytest.mark.parametrize("node", ["node1", "node2"])

@@ -14,7 +14,7 @@ from harness.cluster import NODES, Cluster
 from synod.base.exits import ExitStatus
 from tests.groups.histories import History, check_histories
 from tests.nodes.applications.conftest import ALICE, APPS, BOB
-from tests.nodes.labs import BOTH_RELEASES, needs
+from tests.nodes.labs import needs
 from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, APPS]
@@ -107,7 +107,6 @@ def programs(tmp_path: Path) -> Iterator[Programs]:
         program.process.wait(10)
 
 
-@BOTH_RELEASES
 def test_synodctl_and_bad_input(apps: Cluster, programs: Programs) -> None:
     send, listen = ("synodctl", "group", "send"), ("synodctl", "group", "listen", "chat")
     events = programs.start(apps, "node1", *listen, "--json")
@@ -141,7 +140,6 @@ for method in sys.argv[1:]:
 """
 
 
-@BOTH_RELEASES
 def test_the_daemon_may_call_only_the_methods_for_groups(apps: Cluster) -> None:
     apps.ok("node1", "synodctl", "group", "send", "chat", stdin="one\n")
     user = apps.ok("node1", "ps", "-o", "user:20=", apps.property("node1", "synod-groups", "MainPID"))

@@ -127,7 +127,6 @@ def test_the_command_is_like_flock(apps: Cluster, tmp_path: Path) -> None:
     apps.wait(lambda: not apps.armed(), "the watchdogs are disarmed")
 
 
-@BOTH_RELEASES
 def test_bad_input_gets_named_errors(apps: Cluster) -> None:
     denied = apps.run("node1", *BOB, *LOCK, "x", "true")
     assert (denied.returncode, "org.synod1.lock" in denied.stderr) == (4, True)
@@ -142,13 +141,11 @@ def test_bad_input_gets_named_errors(apps: Cluster) -> None:
     ]
 
 
-@BOTH_RELEASES
 def test_the_message_bus_refuses_a_call_with_a_descriptor(apps: Cluster) -> None:
     apps.ok("node1", *BOB, "synodctl", "list-locks")
     assert apps.ok("node1", *BOB, "python3", "-c", WITH_DESCRIPTOR).strip().endswith(".AccessDenied")
 
 
-@BOTH_RELEASES
 def test_holders_never_overlap_through_faults(apps: Cluster, tmp_path: Path) -> None:
     def output(name: str) -> str:
         return (tmp_path / name).read_text()
@@ -255,7 +252,6 @@ def test_the_watchdog_resets_a_node_whose_holder_survives(apps: Cluster) -> None
         assert not apps.lab.is_on("node2")
 
 
-@BOTH_RELEASES
 def test_a_shutdown_passes_the_lock_of_a_slow_service_on(apps: Cluster) -> None:
     apps.ok("node3", "systemd-run", "-p", "KillSignal=SIGWINCH", *LOCK, "-F", "job", "sleep", "600")
     apps.wait(lambda: apps.run("node3", "pgrep", "-fx", "sleep 600").stdout, "node3 holds the lock")

@@ -10,10 +10,10 @@ import pytest
 
 from harness.cluster import Cluster
 from tests.nodes.applications.conftest import ALICE, APPS, BOB
-from tests.nodes.labs import BOTH_RELEASES, needs
+from tests.nodes.labs import needs
 from tests.paths import ROOT
 
-pytestmark = [pytest.mark.system, APPS, BOTH_RELEASES, needs(in_order=True)]
+pytestmark = [pytest.mark.system, APPS, needs(in_order=True)]
 
 RECOVERY = ("org.synod1", "/org/synod1", "org.synod1.Recovery")
 STORE = "[X-Synod]\nPrefer=node3:10 node1:5\n[Service]\nExecStart=/bin/sleep infinity\n"

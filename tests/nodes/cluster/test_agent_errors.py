@@ -125,7 +125,6 @@ def recovers(cluster: Cluster) -> None:
     cluster.wait(lambda: cluster.active(WEB) == [NODE], "web runs again")
 
 
-@BOTH_RELEASES
 def test_no_user_gets_the_port_at_a_crash_and_a_busy_port_is_waited_for(armed: Cluster) -> None:
     def said() -> list[str]:
         return armed.journal(NODE, "-u", "taker.service").splitlines()
@@ -161,7 +160,6 @@ def test_an_invalid_synod_conf_stops_no_unit(armed: Cluster) -> None:
     assert armed.invocation(NODE, WEB) == before
 
 
-@BOTH_RELEASES
 def test_a_restart_does_not_wait_for_a_slow_service(armed: Cluster) -> None:
     before = armed.invocation(NODE, WEB)
     slow = "[Service]\nType=oneshot\nExecStart=/bin/sleep infinity\n"

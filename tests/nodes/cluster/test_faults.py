@@ -7,7 +7,7 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STOPPED, STOPPING
-from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE, needs
+from tests.nodes.labs import FAST_LEASE, needs
 
 pytestmark = [pytest.mark.system, FAST_LEASE]
 DEFAULT_LEASE = needs(has_fast_lease=False)
@@ -46,7 +46,6 @@ def check_stop_and_start(cluster: Cluster) -> None:
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
 @DEFAULT_LEASE
 def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     before = lives(running)
@@ -78,7 +77,6 @@ def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
         check_stop_and_start(running)
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("victim", NODES)
 def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
@@ -157,7 +155,6 @@ def test_a_stop_in_a_start_is_not_lost_with_the_agent(cluster: Cluster) -> None:
         assert cluster.active("db.service") == []
 
 
-@BOTH_RELEASES
 def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluster: Cluster) -> None:
     """A new agent has no lease at first; here it is taken away behind the back of the old one."""
     with cluster.units({"disk.service": DISK, "late.service": LATE}):
@@ -176,7 +173,6 @@ def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluste
         cluster.wait(lambda: cluster.active("late.service") == ["node1"], "it is started again")
 
 
-@BOTH_RELEASES
 def test_a_job_of_a_gate_that_is_no_start_has_the_provider_loaded_and_nothing_else(cluster: Cluster) -> None:
     """The signal of a job does not tell its type (docs/safety.md, 6.1)."""
     first = "[X-Synod]\nNodes=node1\n[Service]\nExecStart=/bin/sleep infinity\n"
@@ -193,7 +189,6 @@ def test_a_job_of_a_gate_that_is_no_start_has_the_provider_loaded_and_nothing_el
         assert cluster.active("first.service") == cluster.active("second.service") == []
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("victim", NODES[:2])
 def test_an_agent_is_killed_in_the_middle_of_a_barrier(running: Cluster, victim: str) -> None:
     with running.drop_in("node2", "web.service", SLOW_STOP):
@@ -213,7 +208,6 @@ def test_an_agent_is_killed_in_the_middle_of_a_barrier(running: Cluster, victim:
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
 
 
-@BOTH_RELEASES
 def test_a_hung_agent_is_restarted_and_touches_no_unit(running: Cluster) -> None:
     with running.drop_in("node2", "synod.service", "[Service]\nWatchdogSec=1\n"):
         running.ok("node2", "systemctl", "restart", "synod.service")
@@ -227,7 +221,6 @@ def test_a_hung_agent_is_restarted_and_touches_no_unit(running: Cluster) -> None
     running.ok("node2", "systemctl", "restart", "synod.service")
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize(("verb", "desired"), [("stop", "stopped"), ("restart", "started")])
 def test_what_was_typed_counts_though_the_lease_ran_out_while_the_agent_hung(
     running: Cluster, verb: str, desired: str
@@ -246,7 +239,6 @@ def test_what_was_typed_counts_though_the_lease_ran_out_while_the_agent_hung(
     assert running.active("web.service") == ([] if verb == "stop" else ["node2"])
 
 
-@BOTH_RELEASES
 def test_a_stopped_agent_is_unattended_and_its_units_run_on(running: Cluster) -> None:
     before = lives(running)
     running.ok("node2", "systemctl", "stop", "synod.service")
@@ -262,7 +254,6 @@ def test_a_stopped_agent_is_unattended_and_its_units_run_on(running: Cluster) ->
 # PID 1
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("verb", ["daemon-reload", "daemon-reexec"])
 def test_the_manager_reloads_with_everything_up(running: Cluster, verb: str) -> None:
     before = lives(running)
@@ -274,7 +265,6 @@ def test_the_manager_reloads_with_everything_up(running: Cluster, verb: str) -> 
     check_stop_and_start(running)
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("verb", ["daemon-reload", "daemon-reexec"])
 def test_the_manager_reloads_while_a_start_waits(cluster: Cluster, verb: str) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):

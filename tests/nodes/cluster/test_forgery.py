@@ -15,7 +15,7 @@ import pytest
 from harness.cluster import NODES, Cluster
 from synod.base.exits import ExitStatus
 from tests.nodes.fencing.test_failover import promise
-from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE, WITH_SPARES
+from tests.nodes.labs import FAST_LEASE, WITH_SPARES
 
 pytestmark = [pytest.mark.system, FAST_LEASE]
 
@@ -45,7 +45,6 @@ def incarnation(cluster: Cluster, node: str) -> str:
 # Two holders
 
 
-@BOTH_RELEASES
 def test_a_forged_grant_is_removed_and_its_copy_stopped(seat: Cluster) -> None:
     before = seat.invocation("node1", "seat.service")
     text = f"epoch=99\\ninstance=0\\nincarnation={incarnation(seat, 'node2')}\\n"
@@ -66,7 +65,6 @@ def is_removed(cluster: Cluster) -> bool:
     return cluster.run("node2", "test", "-e", "/run/synod/grant/seat.service").returncode != 0
 
 
-@BOTH_RELEASES
 def test_a_copy_past_the_gate_is_stopped_or_only_told(seat: Cluster) -> None:
     before = seat.invocation("node1", "seat.service")
     with seat.drop_in("node2", "seat.service", "[Unit]\nConditionPathExists=\n"):

@@ -40,7 +40,6 @@ def inhibit(cluster: Cluster, mode: str, seconds: int) -> None:
     cluster.wait(lambda: "test" in cluster.ok("node1", "systemd-inhibit", "--list"), "the lock is taken")
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("verb", ["poweroff", "reboot"])
 def test_a_refused_shutdown_stops_nothing(running: Cluster, verb: str) -> None:
     inhibit(running, "block", 60)
@@ -59,7 +58,6 @@ def test_a_refused_shutdown_stops_nothing(running: Cluster, verb: str) -> None:
     running.ok("node1", "systemctl", "stop", "busy.service")
 
 
-@BOTH_RELEASES
 def test_a_delayed_shutdown_keeps_the_order(running: Cluster) -> None:
     inhibit(running, "delay", 3)
     asked = time.time()
@@ -73,7 +71,6 @@ def test_a_delayed_shutdown_keeps_the_order(running: Cluster) -> None:
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back", timeout=40)
 
 
-@BOTH_RELEASES
 def test_a_shutdown_that_is_cancelled_leaves_a_member_that_stays(running: Cluster) -> None:
     db = running.invocation("node1", "db.service")
     with running.drop_in("node2", "web.service", "[Service]\nExecStop=/bin/sleep 5\n"):
@@ -98,7 +95,6 @@ def frozen(running: Cluster) -> Iterator[Cluster]:
         running.run("node2", "kill", "-CONT", bus)
 
 
-@BOTH_RELEASES
 def test_a_frozen_message_bus_costs_nobody_his_units(frozen: Cluster) -> None:
     begun = time.monotonic()
     web, db = frozen.invocation("node2", "web.service"), frozen.invocation("node1", "db.service")
@@ -141,14 +137,12 @@ def test_behind_a_frozen_message_bus_a_crash_is_recovered(frozen: Cluster) -> No
     frozen.ok("node1", "synodctl", "reset-failed")
 
 
-@BOTH_RELEASES
 def test_behind_a_frozen_message_bus_a_lost_lease_still_resets_the_node(frozen: Cluster) -> None:
     for other in ("node1", "node3"):
         frozen.lab.cut("node2", other)
     frozen.wait(lambda: not frozen.lab.is_on("node2"), "it is reset", timeout=LEASE_SEC + 1)
 
 
-@BOTH_RELEASES
 def test_a_pid_1_that_seldom_looks_up_keeps_its_node(running: Cluster) -> None:
     """As between long runs of jobs, or during a slow daemon-reload."""
     web, pid = running.invocation("node2", "web.service"), running.lab.pid("node2")

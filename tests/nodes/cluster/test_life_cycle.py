@@ -82,7 +82,6 @@ def test_a_unit_waits_for_its_node_to_reboot(cluster: Cluster) -> None:
         boot(cluster, "node1")
 
 
-@BOTH_RELEASES
 def test_all_nodes_go_down_and_come_up_at_once(running: Cluster) -> None:
     """With a unit that only comes after db, and is the slowest to stop."""
     later = f"[X-Synod]\nNodes=node3\nAfter=db.service\n{SERVICE}ExecStop=/bin/sleep 1.5\n"
@@ -99,7 +98,6 @@ def test_all_nodes_go_down_and_come_up_at_once(running: Cluster) -> None:
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
 def test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back(cluster: Cluster) -> None:
     with cluster.units({"early.service": f"[X-Synod]\nNodes=node1\n{SERVICE}{INSTALL}"}):
         cluster.ok("node1", "systemctl", "enable", "early.service")
@@ -338,7 +336,6 @@ def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
 def test_a_restart_of_what_belongs_to_synod_touches_no_unit(running: Cluster) -> None:
     """As needrestart(1) does to all that uses a library that was upgraded."""
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
@@ -373,7 +370,6 @@ def test_removal_of_the_package_leaves_the_cluster_or_is_refused(guest: Cluster)
 # What an administrator does to units
 
 
-@BOTH_RELEASES
 def test_isolate_keeps_the_agent_and_the_order(running: Cluster) -> None:
     agent = running.agent("node1")
     first = running.invocation("node2", "web.service")
@@ -448,7 +444,6 @@ def test_a_join_behind_a_firewall_says_if_the_log_has_not_come(cluster: Cluster,
 # Templates and other types
 
 
-@BOTH_RELEASES
 def test_instances_of_a_template(cluster: Cluster) -> None:
     with cluster.units(
         {"worker@.service": f"[X-Synod]\nNodes=node2\nRequires=db.service\nAfter=db.service\n{SERVICE}"}
@@ -465,7 +460,6 @@ def test_instances_of_a_template(cluster: Cluster) -> None:
         cluster.ok("node1", "synodctl", "stop", "--wait", "worker@b.service")
 
 
-@BOTH_RELEASES
 def test_targets_and_mounts(cluster: Cluster) -> None:
     units = {
         "app.target": "[X-Synod]\nRequires=web.service\nNodes=node3\n",

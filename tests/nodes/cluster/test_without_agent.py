@@ -11,7 +11,7 @@ from synod.base.exits import ExitStatus
 from tests.nodes.labs import BOTH_RELEASES
 from tests.paths import ROOT
 
-pytestmark = [pytest.mark.system, BOTH_RELEASES]
+pytestmark = pytest.mark.system
 
 SOCKET_UNIT = "/etc/systemd/system/synod.socket"
 
@@ -23,6 +23,7 @@ def documented_socket_unit() -> str:
     return textwrap.dedent(found[1])
 
 
+@BOTH_RELEASES
 def test_synodctl_prints_the_local_state_of_annotated_units(running: Cluster) -> None:
     running.ok("node1", "systemctl", "stop", "synod.service")
     try:

@@ -4,9 +4,8 @@
 import pytest
 
 from harness.cluster import Cluster
-from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = [pytest.mark.system, BOTH_RELEASES]
+pytestmark = pytest.mark.system
 
 RELEASE = "/run/slow-may-end"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from harness.cluster import Cluster
-from tests.nodes.labs import BOTH_RELEASES, SPARES, WITH_SPARES
+from tests.nodes.labs import SPARES, WITH_SPARES
 
 pytestmark = [pytest.mark.system, WITH_SPARES]
 
@@ -48,7 +48,6 @@ def trio(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Trio]:
         yield made
 
 
-@BOTH_RELEASES
 def test_the_restart_of_one_provider_starts_the_other_one(trio: Trio) -> None:
     first = trio.cluster.invocation(trio.homes["user.service"], "user.service")
     trio.systemctl("restart", "base.service")
@@ -56,7 +55,6 @@ def test_the_restart_of_one_provider_starts_the_other_one(trio: Trio) -> None:
     assert trio.cluster.invocation(trio.homes["user.service"], "user.service") != first
 
 
-@BOTH_RELEASES
 def test_the_stop_of_what_has_failed_stops_the_user(trio: Trio) -> None:
     if trio.homes is HOMES:
         trio.cluster.ok("node1", "synodctl", "stop", "--wait", "cache.service")

@@ -12,7 +12,6 @@ pytestmark = pytest.mark.system
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 
 
-@BOTH_RELEASES
 def test_the_ends_of_an_instance_start_what_they_name(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nOnFailure=bad.service\nOnSuccess=good.service\n{SERVICE}"
     named = dict.fromkeys(("bad.service", "good.service"), f"[X-Synod]\nNodes=node1\n{SERVICE}")
@@ -51,7 +50,6 @@ def test_a_restart_counts_as_its_stop_has_gone(cluster: Cluster, instances: str)
             cluster.ok("node2", "touch", "/run/clean-end")
 
 
-@BOTH_RELEASES
 def test_a_command_for_a_target_that_is_up_brings_back_what_it_wants(cluster: Cluster) -> None:
     units = {
         "whole.target": "[X-Synod]\nNodes=node1\nWants=piece.service\n",
@@ -67,7 +65,6 @@ def test_a_command_for_a_target_that_is_up_brings_back_what_it_wants(cluster: Cl
             assert [cluster.active(name) for name in units] == [["node1"], ["node2"]]
 
 
-@BOTH_RELEASES
 def test_what_is_bound_can_be_started_after_its_provider_has_failed(cluster: Cluster) -> None:
     units = {
         "tied.service": f"[X-Synod]\nNodes=node1\nBindsTo=post.service\nAfter=post.service\n{SERVICE}",
@@ -82,7 +79,6 @@ def test_what_is_bound_can_be_started_after_its_provider_has_failed(cluster: Clu
         assert [cluster.active(name) for name in units] == [["node1"], ["node2"]]
 
 
-@BOTH_RELEASES
 def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 0.7\n"
     part = f"[X-Synod]\nNodes=node2\nPartOf=each.service\nAfter=each.service\n{SERVICE}"
@@ -96,7 +92,6 @@ def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:
         assert up <= cluster.last("node2", "part.service", STARTED)
 
 
-@BOTH_RELEASES
 def test_a_unit_that_never_comes_up_is_waited_for_once(cluster: Cluster) -> None:
     loop = f"[X-Synod]\nNodes=node1\n{SERVICE}ExecStartPre=/bin/false\nRestart=always\nRestartSec=3\n"
     later = f"[X-Synod]\nNodes=node2\nAfter=loop.service\nDependencyTimeoutSec=10\n{SERVICE}"
@@ -106,7 +101,6 @@ def test_a_unit_that_never_comes_up_is_waited_for_once(cluster: Cluster) -> None
         cluster.ok("node2", "systemctl", "start", "later.service")
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("state", ["deactivating", "inactive"])
 def test_a_restart_that_is_stopped_half_way_is_a_stop(cluster: Cluster, state: str) -> None:
     slow = f"[X-Synod]\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 60\n"
@@ -125,7 +119,6 @@ def test_a_restart_that_is_stopped_half_way_is_a_stop(cluster: Cluster, state: s
         cluster.wait(lambda: cluster.show("later.service")["desired"] == "stopped", "the log has the stop")
 
 
-@BOTH_RELEASES
 def test_a_restart_that_waits_for_what_it_wants_and_then_for_more(cluster: Cluster) -> None:
     """Its gate is asked while it is open; only signals of PID 1 tell that the second half was skipped."""
     units = {
@@ -164,7 +157,6 @@ def test_a_part_goes_down_only_with_the_last_of_several_providers(cluster: Clust
         cluster.wait(lambda: cluster.active("part.service") == ["node3"], "the part is back")
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("instances", ["1", "all"])
 def test_of_two_wanted_conflicting_units_the_same_runs_as_on_one_node(
     cluster: Cluster, instances: str

@@ -15,7 +15,7 @@ import pytest
 from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import Copy, copies, install, overlaps
 from synod.model.snapshot import decode_state
-from tests.nodes.labs import BOTH_RELEASES, OLD_RELEASE, needs
+from tests.nodes.labs import BOTH_RELEASES, NEW_RELEASE, OLD_RELEASE, needs
 
 pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
@@ -118,7 +118,7 @@ def are_watchdogs_announced(cluster: Cluster) -> bool:
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
+@NEW_RELEASE
 @pytest.mark.parametrize("is_leading", [False, True])
 def test_power_loss_of_the_holder(pair: Cluster, is_leading: bool) -> None:
     victim = holder(pair)

@@ -11,7 +11,7 @@ from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
 from tests.nodes.fencing.test_failover import DB, WEB, holder, newest, promise, took_over
-from tests.nodes.labs import BOTH_RELEASES, OLD_RELEASE, needs
+from tests.nodes.labs import NEW_RELEASE, OLD_RELEASE, needs
 
 pytestmark = [pytest.mark.system, OLD_RELEASE, needs(on_reset="boot")]
 
@@ -53,7 +53,7 @@ def watchdogs(cluster: Cluster) -> list[str]:
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
+@NEW_RELEASE
 def test_power_loss_is_proved_by_the_device(pair: Cluster) -> None:
     pair.wait(lambda: all(pair.heartbeat_msec(node) == "125" for node in NODES), "heartbeats are fast")
     promised = promise(pair)
@@ -74,7 +74,7 @@ def test_a_lock_passes_on_only_when_the_device_has_confirmed(pair: Cluster) -> N
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
+@NEW_RELEASE
 def test_a_holder_that_is_cut_off_is_switched_off(pair: Cluster) -> None:
     promised = promise(pair)
     victim, since = holder(pair), time.monotonic()

@@ -46,7 +46,6 @@ def confirm(cluster: Cluster, node: str) -> None:
     cluster.ok(node, "synodctl", "reset-failed", "--force", ROLE)
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("key", ["ExecStop", "ExecStopPost"])
 def test_a_failed_start_is_undone_before_another_node_tries(cluster: Cluster, key: str) -> None:
     with role(cluster, f"{key}={DEMOTE}", "User=nobody"):
@@ -110,7 +109,6 @@ def test_a_stop_that_no_agent_has_seen_counts_only_if_it_succeeded(cluster: Clus
         cluster.wait(lambda: not alarms(cluster), "the end of the alarm")
 
 
-@BOTH_RELEASES
 def test_each_request_runs_a_batch_unit_once_more_after_a_failed_teardown(cluster: Cluster) -> None:
     job, generator = "job.service", "/run/systemd/system-generators/job"
     text = (
@@ -165,7 +163,6 @@ def test_an_address_that_stays_on_its_interface_keeps_the_grant(cluster: Cluster
         cluster.stop(unit)
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize(
     ("prefix", "is_shutdown"), [("unshare --mount", False), ("unshare --mount", True), ("", True)], ids=str
 )

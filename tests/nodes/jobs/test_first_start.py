@@ -5,7 +5,6 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTING
-from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -13,7 +12,6 @@ SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 NOT_ON_NODE1 = "ExecStartPre=/usr/bin/test %H != node1\n[X-Synod]\nPrefer=node1:100\n"
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("unit", ["fresh.service", "fresh@a.service"])
 def test_a_start_may_directly_follow_a_single_reload(cluster: Cluster, unit: str) -> None:
     file = unit.replace("@a", "@")

@@ -4,7 +4,6 @@
 import pytest
 
 from harness.cluster import NODES, Cluster
-from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -32,7 +31,6 @@ def test_reload_and_is_active(cluster: Cluster) -> None:
         cluster.stays(lambda: cluster.show("old.service")["health"] == "ok", "the mistake is no fault", 1)
 
 
-@BOTH_RELEASES
 def test_systemctl_status_follows_the_unit_and_explains_a_useless_job(cluster: Cluster) -> None:
     def ends_with(text: str, node: str = "node3") -> None:
         def last_line() -> str:

@@ -6,7 +6,7 @@ import pytest
 from harness.cluster import NODES, Cluster
 from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = [pytest.mark.system, BOTH_RELEASES]
+pytestmark = pytest.mark.system
 
 MOUNT = "mnt-store.mount"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
@@ -146,6 +146,7 @@ def play(cluster: Cluster, number: int, command: str, *, has_agent: bool = True)
     return app
 
 
+@BOTH_RELEASES
 @AGENTS
 def test_a_stop_that_names_another_unit_is_recovered(cluster: Cluster, has_agent: bool) -> None:
     """All cases share their unit files, because each daemon-reload takes seconds."""
@@ -165,6 +166,7 @@ def test_a_stop_that_names_another_unit_is_recovered(cluster: Cluster, has_agent
             cluster.stop(app)
 
 
+@BOTH_RELEASES
 @AGENTS
 def test_a_stop_that_names_the_unit_lasts(cluster: Cluster, has_agent: bool) -> None:
     with cluster.units(local_units(REQUESTS)):

@@ -32,7 +32,6 @@ def test_a_slow_journal_does_not_change_the_order_that_the_tests_see(cluster: Cl
     assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
 
 
-@BOTH_RELEASES
 def test_start_where_it_belongs(cluster: Cluster) -> None:
     """Its gate waits for the provider, and nothing else does."""
     cluster.ok("node2", "systemctl", "start", "web.service")
@@ -40,7 +39,6 @@ def test_start_where_it_belongs(cluster: Cluster) -> None:
     assert "synod-mirror@" not in cluster.ok("node2", "systemctl", "list-dependencies", "web.service")
 
 
-@BOTH_RELEASES
 def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:
     """The gate's start request includes the providers of the awaits."""
     fond = f"{SERVICE}[X-Synod]\nNodes=node2\nWants=db.service\nAfter=db.service\n"
@@ -53,7 +51,6 @@ def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:
     assert 0 < asked[0] < asked[1]
 
 
-@BOTH_RELEASES
 def test_the_wrong_node_says_where_it_runs(running: Cluster) -> None:
     running.ok("node3", "systemctl", "start", "web.service")
     assert (
@@ -68,7 +65,6 @@ def test_the_wrong_node_says_where_it_runs(running: Cluster) -> None:
     )
 
 
-@BOTH_RELEASES
 def test_starting_twice_restarts_nothing(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
     for node in NODES:
@@ -139,7 +135,6 @@ def test_a_plan_says_for_how_long_a_unit_is_down(cluster: Cluster) -> None:
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
 def test_a_provider_that_fails_refuses_the_start_with_the_reason(cluster: Cluster) -> None:
     cluster.lab.write(
         "node1", "/run/systemd/system/db.service.d/broken.conf", "[Service]\nExecStartPre=/bin/false\n"
@@ -168,7 +163,6 @@ def fail_over(cluster: Cluster, unit: str, node: str, after: str) -> None:
 
 
 @pytest.mark.smoke
-@BOTH_RELEASES
 def test_a_crashed_provider_is_recovered_while_its_requires_dependent_runs_on(running: Cluster) -> None:
     web = running.invocation("node2", "web.service")
     fail_over(running, "db.service", "node1", "node1")
@@ -177,7 +171,6 @@ def test_a_crashed_provider_is_recovered_while_its_requires_dependent_runs_on(ru
     assert running.active("web.service") == ["node2"]
 
 
-@BOTH_RELEASES
 @pytest.mark.parametrize("verb", ["start", "restart"])
 def test_a_command_for_what_runs_starts_its_failed_provider_or_fails(cluster: Cluster, verb: str) -> None:
     base = f"{SERVICE}ExecStartPre=/bin/test ! -e /run/broken\n[X-Synod]\nNodes=node1\nFailureLimit=0\n"

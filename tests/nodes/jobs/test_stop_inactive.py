@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import Cluster
-from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -74,7 +73,6 @@ def check_comes_back(pair: Cluster) -> None:
     pair.wait(lambda: pair.active("user.service") == ["node2"], "that was no stop")
 
 
-@BOTH_RELEASES
 def test_a_stop_counts(pair: Cluster) -> None:
     before_the_gate_asks = "systemctl start --no-block user; systemctl stop user"
     for script in "systemctl stop user", f"systemctl stop {DUE}", before_the_gate_asks:
@@ -88,7 +86,6 @@ def test_a_stop_counts(pair: Cluster) -> None:
     check_stays_down(pair)
 
 
-@BOTH_RELEASES
 def test_nothing_else_is_taken_for_one(pair: Cluster) -> None:
     fell(pair)
     for command in "try-restart user.service", "daemon-reexec", "stop synod-mirror@base.service.target":

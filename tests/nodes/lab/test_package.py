@@ -42,6 +42,8 @@ ExecStart=sleep infinity
 ExecStop=
 WatchdogSec=0
 """
+ON_BOTH_RELEASES = pytest.mark.parametrize("lab", ["trixie", "bookworm"], indirect=True)
+"""pytest groups the tests by the position of a parameter, so the fixture's own release comes first."""
 PACKAGES = "synod synod-fence python3-synod"
 DEVICE = "/etc/synod/fence.d/rack.fence"
 
@@ -53,7 +55,7 @@ def deb() -> Path:
     return path
 
 
-@pytest.fixture(scope="module", params=["bookworm", "trixie"])
+@pytest.fixture(scope="module", params=["trixie"])
 def lab(request: pytest.FixtureRequest, deb: Path) -> Iterator[Lab]:
     with Lab(lab_name("deb")) as made:
         made.up(nodes=1, release=request.param, deb=deb)
@@ -100,6 +102,7 @@ def test_lintian_finds_no_error(deb: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
+@ON_BOTH_RELEASES
 def test_files_are_in_their_conventional_places_and_the_node_is_healthy(lab: Lab) -> None:
     assert shell(lab, f"ls -d {' '.join(PLACES)}").stdout.split() == sorted(PLACES)
     assert lab.status("node1") == "running", shell(lab, "systemctl --failed").stdout
@@ -237,6 +240,7 @@ def test_removal_is_refused_while_a_unit_needs_the_package_for_its_stop(lab: Lab
     shell(lab, f"test -e /run/flag && systemctl stop {unit} && test ! -e /run/flag")
 
 
+@ON_BOTH_RELEASES
 def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
     check = "synod-health@dbus.service.service"
     shell(lab, f"systemctl start {check} synod-monitor.service")

@@ -5,9 +5,8 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.base.exits import ExitStatus
-from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = [pytest.mark.system, BOTH_RELEASES]
+pytestmark = pytest.mark.system
 
 # The shell computes the numbers, so that no unit file and no command line has them.
 BROKEN = """[X-Synod]

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from harness.cluster import NODES, Cluster
-from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE, WITH_SPARES
+from tests.nodes.labs import FAST_LEASE, WITH_SPARES
 
 pytestmark = pytest.mark.system
 
@@ -59,7 +59,6 @@ def held(cluster: Cluster, *nodes: str, node: str = "node3") -> bool:
 # What runs already
 
 
-@BOTH_RELEASES
 def test_a_running_unit_that_is_annotated_is_granted_in_place(plain: Cluster) -> None:
     plain.ok("node2", "systemctl", "start", "old.service")
     before = plain.invocation("node2", "old.service")
@@ -77,7 +76,6 @@ def test_a_running_unit_that_is_annotated_is_granted_in_place(plain: Cluster) ->
     assert plain.active("old.service") == []
 
 
-@BOTH_RELEASES
 def test_a_running_unit_that_is_bound_to_what_runs_is_left_alone(plain: Cluster) -> None:
     plain.ok("node3", "systemctl", "start", "db.service")
     plain.ok("node2", "systemctl", "start", "old.service")

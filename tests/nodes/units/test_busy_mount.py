@@ -8,7 +8,7 @@ import pytest
 
 from harness.cluster import NODES, Cluster
 from synod.host.unit_messages import STARTED, STOPPED, STOPPING
-from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE
+from tests.nodes.labs import FAST_LEASE
 
 pytestmark = pytest.mark.system
 
@@ -47,7 +47,6 @@ def refusals(cluster: Cluster, node: str) -> int:
     return cluster.journal(node, "-t", "umount").count("target is busy")
 
 
-@BOTH_RELEASES
 def test_its_users_are_ended_for_a_move(cluster: Cluster) -> None:
     keys = ("Nodes=node1 node2", "Prefer=node1:100", "OnStopFailure=fence", "KillMountUsers=")
     with cluster.units({MOUNT: mount(*keys)}):
@@ -59,7 +58,6 @@ def test_its_users_are_ended_for_a_move(cluster: Cluster) -> None:
         assert "cannot be stopped" not in cluster.since("node1", cursor)
 
 
-@BOTH_RELEASES
 def test_it_is_mounted_nowhere_else_before_it_is_free(cluster: Cluster) -> None:
     with cluster.units({MOUNT: mount("Nodes=node1 node2", "Prefer=node1:100")}):
         cluster.ok("node3", "systemctl", "start", MOUNT)

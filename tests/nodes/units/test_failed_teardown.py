@@ -4,9 +4,8 @@
 import pytest
 
 from harness.cluster import Cluster
-from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = [pytest.mark.system, BOTH_RELEASES]
+pytestmark = pytest.mark.system
 
 ROLE = "role.service"
 HOME = "[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\n"

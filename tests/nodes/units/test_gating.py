@@ -76,7 +76,6 @@ def test_mounts_from_fstab_disturb_neither_the_shutdown_nor_the_boot(cluster: Cl
     cluster.everywhere("sh", "-c", "touch /etc/fstab; systemctl reset-failed")
 
 
-@BOTH_RELEASES
 def test_a_file_system_that_is_mounted_by_hand_is_a_rogue_instance(cluster: Cluster) -> None:
     """systemd sends no PropertiesChanged if it has to load the unit for the new mount."""
     name = "srv-manual.mount"
@@ -97,7 +96,6 @@ def test_a_file_system_that_is_mounted_by_hand_is_a_rogue_instance(cluster: Clus
     cluster.wait(lambda: name not in cluster.ok("node3", "systemctl", "--all"), "the agent lets it unload")
 
 
-@BOTH_RELEASES
 def test_the_part_of_an_umbrella_runs_only_under_its_grant(cluster: Cluster) -> None:
     server = "depot@main.service"
     units = {

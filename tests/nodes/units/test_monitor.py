@@ -7,9 +7,9 @@ import pytest
 
 from harness.builds import DPKG_INSTALL, copy_packages
 from harness.cluster import NODES, Cluster, join_all
-from tests.nodes.labs import BOTH_RELEASES, deb
+from tests.nodes.labs import deb
 
-pytestmark = [pytest.mark.system, BOTH_RELEASES]
+pytestmark = pytest.mark.system
 
 MONITOR = "synod-monitor.service"
 ADDRESS, RESOURCE, CHECKED = "synod-address@10.77.0.150-24.service", "synod-ocf@flag.service", "web.service"

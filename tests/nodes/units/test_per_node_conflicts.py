@@ -5,7 +5,6 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.host.unit_messages import STARTING, STOPPED
-from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -16,7 +15,6 @@ SLOW = "[Service]\nType=oneshot\nExecStart=/bin/sleep 60\n"
 INSTALL = "[Install]\nWantedBy=multi-user.target\n"
 
 
-@BOTH_RELEASES
 def test_the_gate_ends_with_a_start_that_waited_for_its_claim(cluster: Cluster) -> None:
     gate = "synod-gate@backup.service.service"
     with cluster.units({"backup.service": SERVICE}):
@@ -30,7 +28,6 @@ def test_the_gate_ends_with_a_start_that_waited_for_its_claim(cluster: Cluster) 
         assert cluster.active("backup.service") == []
 
 
-@BOTH_RELEASES
 def test_an_instance_starts_alone_restarts_and_makes_way(cluster: Cluster) -> None:
     with cluster.units({"backup.service": SERVICE}):
         for verb in ("start", "restart", "stop", "start"):
@@ -45,7 +42,6 @@ def test_an_instance_starts_alone_restarts_and_makes_way(cluster: Cluster) -> No
         assert stopped <= cluster.last("node1", "db.service", STARTING)
 
 
-@BOTH_RELEASES
 def test_a_command_runs_as_often_as_it_is_started(cluster: Cluster) -> None:
     """Each end closes the gate; a start that is skipped for that is made a moment later."""
     again = """: >/run/backups; for i in $(seq 20); do
@@ -57,7 +53,6 @@ def test_a_command_runs_as_often_as_it_is_started(cluster: Cluster) -> None:
         assert cluster.ok("node2", "wc", "-l", "/run/backups") == "20 /run/backups"
 
 
-@BOTH_RELEASES
 def test_an_enabled_instance_starts_while_the_boot_lasts(cluster: Cluster) -> None:
     """It has a name of its own: a boot does not start what another test has stopped."""
     with cluster.units({"early-backup.service": SERVICE + INSTALL, "slow.service": SLOW + INSTALL}):

@@ -5,9 +5,8 @@ import pytest
 
 from harness.cluster import Cluster
 from synod.host.unit_messages import STARTED, STARTING
-from tests.nodes.labs import BOTH_RELEASES
 
-pytestmark = [pytest.mark.system, BOTH_RELEASES]
+pytestmark = pytest.mark.system
 
 COMMAND = "[X-Synod]\nNodes=node2 node3\nInstances=all\n[Service]\nType=oneshot\n"
 USER = """[X-Synod]

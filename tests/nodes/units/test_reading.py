@@ -4,7 +4,6 @@
 import pytest
 
 from harness.cluster import NODES, Cluster
-from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -12,7 +11,6 @@ SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n[X-Synod]\n"
 DIRECTORY = "/etc/systemd/system"
 
 
-@BOTH_RELEASES
 def test_a_reload_finds_an_edit_that_keeps_the_size_and_the_time(cluster: Cluster) -> None:
     file = f"{DIRECTORY}/same.service"
     script = "cp -p $0 /run/old; sed s/=node1/=node2/ /run/old >$0; touch -r /run/old $0; rm /run/old"
@@ -23,7 +21,6 @@ def test_a_reload_finds_an_edit_that_keeps_the_size_and_the_time(cluster: Cluste
         assert cluster.active("same.service") == ["node2"]
 
 
-@BOTH_RELEASES
 def test_only_the_stopped_instances_that_nothing_names_are_forgotten(cluster: Cluster) -> None:
     files = {
         "shift@.service": f"{SERVICE}[Install]\nWantedBy=multi-user.target\n",

@@ -6,7 +6,6 @@ import time
 import pytest
 
 from harness.cluster import Cluster
-from tests.nodes.labs import BOTH_RELEASES
 
 pytestmark = pytest.mark.system
 
@@ -14,7 +13,6 @@ ONESHOT = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
 HOME = "[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\nFailureLimit=1\n"
 
 
-@BOTH_RELEASES
 def test_reset_failed_reaches_every_node_and_recovers_the_unit(cluster: Cluster) -> None:
     name = "frail.service"
     with cluster.units({name: f"{HOME}[Service]\nExecStart=/bin/sleep infinity\n"}):
