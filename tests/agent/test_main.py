@@ -8,7 +8,6 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -104,18 +103,3 @@ def test_an_invalid_setting_fails_one_start_and_the_next_agent_waits_for_its_rep
         file.unlink()
         assert wait_until(lambda: "trouble" not in status(paths), timeout=WAIT_SEC, poll=0.1)
         assert process.poll() is None
-
-
-def test_an_interpreter_that_lacks_a_system_call_gets_one_line(tmp_path: Path) -> None:
-    program = "import os\ndel os.pidfd_open\nfrom synod.agent.__main__ import start\nstart()"
-    environment = {"PYTHONPATH": os.pathsep.join(sys.path), "SYNOD_ROOT": str(tmp_path)}
-    done = subprocess.run(
-        (sys.executable, "-Bc", program),
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=WAIT_SEC,
-        check=False,
-    )
-    assert (done.returncode, done.stderr.count("\n")) == (ExitStatus.FAILURE, 1)
-    assert "lacks os.pidfd_open;" in done.stderr

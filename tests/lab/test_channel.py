@@ -16,7 +16,7 @@ import pytest
 from synod.lab import channel
 from synod.lab.process import Identity, wait_until
 
-START = "import socket, sys; sys.path.insert(0, sys.argv[1]); import channel; "
+START = "import socket, sys; sys.path.insert(0, sys.argv[1]); from synod.lab import channel; "
 # A test run in the background of a shell script inherits an ignored SIGINT. PID 1 would not pass that on.
 SERVER = (
     START
@@ -26,7 +26,7 @@ CLIENT = (
     f"{START}channel.NODE_ADDRESS, channel.PORT = '127.0.0.1', int(sys.argv[2]); "
     "sys.exit(channel.main(sys.argv[3:]))"
 )
-DIRECTORY = str(Path(channel.__file__).parent)
+DIRECTORY = str(Path(channel.__file__).parents[2])
 
 
 @dataclass

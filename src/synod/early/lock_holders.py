@@ -13,6 +13,8 @@ import os
 import signal
 import sys
 
+from synod.early.system_calls import pidfd_open, pidfd_send_signal
+
 # These services have a descriptor only while they pass it on.
 PROTECTED_GROUPS = tuple(
     f"::/system.slice/{name}.service\n".encode() for name in ("dbus", "dbus-broker", "synod", "synod-bus")
@@ -59,12 +61,10 @@ def signal_members(group: str, number: int) -> list[int]:
     signalled = []
     for pid in sorted(members(group) - {os.getpid()}):
         with contextlib.suppress(OSError):  # it has exited, or belongs to another user
-            process = os.pidfd_open(
-                pid
-            )  # first, so that the signal cannot reach a later process with this PID
+            process = pidfd_open(pid)  # first, so that the signal cannot reach a later process with this PID
             try:
                 if os.fsencode(f"/{os.path.basename(group)}") in _read(f"/proc/{pid}/cgroup"):
-                    signal.pidfd_send_signal(process, number)
+                    pidfd_send_signal(process, number)
                     signalled.append(pid)
             finally:
                 os.close(process)
@@ -97,12 +97,12 @@ def held_lock(pid: int, locks: Locks) -> str | None:
 
 def kill_holder(pid: int, locks: Locks) -> None:
     """Kill a process if it has one of the locks. Raises OSError if it has exited."""
-    process = os.pidfd_open(pid)  # first, so that the signal cannot reach a later process with this PID
+    process = pidfd_open(pid)  # first, so that the signal cannot reach a later process with this PID
     try:
         name = held_lock(pid, locks)
         if name and not _read(f"/proc/{pid}/cgroup").endswith(PROTECTED_GROUPS):
             command = _read(f"/proc/{pid}/comm").strip().decode(errors="replace")
-            signal.pidfd_send_signal(process, signal.SIGKILL)
+            pidfd_send_signal(process, signal.SIGKILL)
             print(f"<4>Killed {command!a} (PID {pid}), which has not closed the lock '{name}'.")
     finally:
         os.close(process)

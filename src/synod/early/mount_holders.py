@@ -11,6 +11,7 @@ The caller must be root and have a single thread. Source: mount_namespaces(7), s
 import posix
 
 from synod.early.mount_table import Mount, read_table, read_text, top_mount
+from synod.early.system_calls import setns, umount2
 
 NAMED_MAX = 5
 _CLONE_NEWNS = 0x20000
@@ -106,17 +107,6 @@ class _Opened:
         posix.close(self._fd)
 
 
-def _call(name: str, *arguments: int | bytes) -> None:
-    """Make a system call. Python has setns() since 3.12, and lacks umount2(). Raises OSError."""
-    if hasattr(posix, name):
-        getattr(posix, name)(*arguments)
-        return
-    import ctypes
-
-    if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments):
-        raise OSError(ctypes.get_errno(), posix.strerror(ctypes.get_errno()))
-
-
 class _Entered:
     """Runs a block in a namespace, with a descriptor of our own /proc. Raises OSError."""
 
@@ -127,13 +117,13 @@ class _Entered:
         with _Opened("/proc") as proc, _Opened(_OWN) as home, _Opened(self._path) as target:
             if posix.fstat(target).st_ino != self._inode:
                 raise ProcessLookupError(self._path)
-            _call("setns", target, _CLONE_NEWNS)
+            setns(target, _CLONE_NEWNS)
             self._proc, self._home = posix.dup(proc), posix.dup(home)
         return self._proc
 
     def __exit__(self, *_: object) -> None:
         try:
-            _call("setns", self._home, _CLONE_NEWNS)
+            setns(self._home, _CLONE_NEWNS)
         except OSError:
             raise SystemExit("Cannot return to the mount namespace of PID 1.") from None
         posix.close(self._proc)
@@ -142,8 +132,6 @@ class _Entered:
 
 def detach(namespace: Namespace, mount: Mount) -> bool:
     """Unmount a mount and those below it, even if they are in use. Return whether it is gone."""
-    import ctypes  # noqa: F401 (nothing may be imported from the files of another namespace)
-
     try:
         with _Entered(namespace.inode, namespace.path) as proc:
             for _ in namespace.table:  # a sandbox may have stacked several mounts of it on the path
@@ -155,9 +143,7 @@ def detach(namespace: Namespace, mount: Mount) -> bool:
                 top = top_mount(table, mount.point)
                 if top is None or top.id != reached or not top.has_file_system_of(mount):
                     return False  # another file system covers it
-                _call(
-                    "umount2", mount.point.encode("utf-8", "surrogateescape"), _MNT_DETACH | _UMOUNT_NOFOLLOW
-                )
+                umount2(mount.point.encode("utf-8", "surrogateescape"), _MNT_DETACH | _UMOUNT_NOFOLLOW)
     except OSError:
         pass  # for example, a mount that a user namespace has inherited is locked
     return False

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from synod.early.agent_call import call
 from synod.early.mount_holders import Holders, describe, detach, namespaces, open_files, other_pids
 from synod.early.mount_table import is_within, read_text, top_mount, with_submounts
+from synod.early.system_calls import pidfd_open, pidfd_send_signal
 
 AGENT_SEC = 5
 # Each round has its signals, and the seconds to wait. An interactive shell ignores SIGTERM, but not SIGHUP.
@@ -27,7 +28,7 @@ PROTECTED_GROUPS = ("/synod.service\n", "/synod-watchdog.service\n")
 @contextlib.contextmanager
 def pidfd(pid: int) -> Iterator[int]:
     """Open a process, so that no signal reaches a later process with its PID. Raises OSError."""
-    fd = os.pidfd_open(pid)
+    fd = pidfd_open(pid)
     try:
         yield fd
     finally:
@@ -75,7 +76,7 @@ def _signal(pids: list[int], signals: tuple[signal.Signals, ...], seconds: float
                 if not is_protected(pid):
                     print(f"<4>Sending {signals[0].name} to {describe(pid)}.")
                     for number in signals:
-                        signal.pidfd_send_signal(process, number)
+                        pidfd_send_signal(process, number)
                     signalled.append(process)
         deadline = time.monotonic() + seconds
         for process in signalled:

@@ -10,7 +10,6 @@ the number of dropped messages. Source: systemd's JOURNAL_NATIVE_PROTOCOL.
 """
 
 import errno
-import fcntl
 import logging
 import os
 import re
@@ -21,11 +20,11 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from synod.base.messages import MessageId
+from synod.early.system_calls import memfd_create, seal
 
 JOURNAL_SOCKET: Final = Path("/run/systemd/journal/socket")
 
 _FIELD: Final = re.compile(r"[A-Z0-9][A-Z0-9_]{0,63}")
-_SEALS: Final = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SEAL
 _TOO_LARGE: Final = (errno.EMSGSIZE, errno.ENOBUFS)
 
 
@@ -111,11 +110,11 @@ class Journal:
 
     def _write_memfd(self, record: bytes) -> None:
         """Send a record that is too large for a datagram as a sealed memfd, which is safe to map."""
-        fd = os.memfd_create("synod-journal", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+        fd = memfd_create("synod-journal")
         with os.fdopen(fd, "wb") as file:
             file.write(record)
             file.flush()
-            fcntl.fcntl(fd, fcntl.F_ADD_SEALS, _SEALS)
+            seal(fd)
             ancillary = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, fd.to_bytes(4, sys.byteorder))]
             self._socket.sendmsg([], ancillary, 0, os.fspath(self._path))
 

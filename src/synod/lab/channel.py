@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Runs programs in a node that has its own kernel, where nsenter(1) cannot reach.
 
-This file is a program for both ends, and imports only the standard library, because a node may lack Synod.
+This module is the program of both ends. A node may lack Synod, so it gets a copy of the FILES.
 Without arguments it is the server in the node, and listens on the socket that systemd passes. With the
 arguments ``PID PROGRAM...`` it is the client on the host: it runs the program in the node, relays the
 standard streams, and ends as the program does. When the kernel's process PID ends, the program is killed.
@@ -20,13 +20,14 @@ import signal
 import socket
 import struct
 import subprocess
-import sys
 import termios
 import threading
 import time
 import tty
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+
+from synod.early.system_calls import pidfd_open
 
 HOST_ADDRESS = "169.254.77.1"
 NODE_ADDRESS = "169.254.77.2"
@@ -39,6 +40,8 @@ ENVIRONMENT = {
 """With TERM, the whole environment of a program in a node of any kind."""
 LOST = 255
 """The client's exit status if the outcome is unknown, as for ssh(1)."""
+FILES = ("synod/__init__.py", "synod/early/system_calls.py", "synod/lab/channel.py")
+"""All that this program needs besides the standard library, relative to a directory of sys.path."""
 
 _HEADER = struct.Struct("!BI")
 _CHUNK_BYTES = 1 << 16
@@ -220,7 +223,7 @@ def _execute(link: _Link, argv: list[str], environment: dict[str, str], *, has_t
                 os.close(descriptor)
         stack.callback(child.wait)
         stack.callback(_kill, child)
-        stack.callback(os.close, ended := os.pidfd_open(child.pid))
+        stack.callback(os.close, ended := pidfd_open(child.pid))
         _start(_feed, link, child, stdin)
         _forward(link, outputs, ended)
         return child.wait()
@@ -306,6 +309,12 @@ def _dial(kernel: int) -> socket.socket:
             return connection
 
 
+def command(python: str, directory: str) -> tuple[str, ...]:
+    """Return the command line of this program, whose FILES are below ``directory``."""
+    code = "import sys; sys.path.append(sys.argv.pop(1)); from synod.lab.channel import main; "
+    return python, "-BISc", f"{code}sys.exit(main(sys.argv[1:]))", directory
+
+
 def main(argv: Sequence[str]) -> int:
     """Be the client for ``argv``, or the server if that is empty; return the exit status."""
     if not argv:
@@ -316,7 +325,7 @@ def main(argv: Sequence[str]) -> int:
         pass
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
-        kernel = os.pidfd_open(int(argv[0]))
+        kernel = pidfd_open(int(argv[0]))
         status = run(_dial(kernel), argv[1:], kernel)
     except OSError as error:
         reason = error.strerror or str(error)
@@ -327,7 +336,3 @@ def main(argv: Sequence[str]) -> int:
             signal.signal(-status, signal.SIG_DFL)
         signal.raise_signal(-status)
     return status
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

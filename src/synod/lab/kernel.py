@@ -13,6 +13,7 @@ The options are described in the kernel's Documentation/virt/uml/user_mode_linux
 
 import os
 import platform
+import shlex
 import socket
 import sys
 from collections.abc import Sequence
@@ -36,6 +37,7 @@ _ROOT_DISK: Final = "/dev/ubda"
 _ROOT_BYTES: Final = 4 << 30
 _MEMORY: Final = "768M"
 _PROGRAM: Final = "/usr/bin/linux.uml"
+_SOURCE: Final = Path(channel.__file__).parents[2]
 _FILES: Final = "usr/lib/synod-lab"
 _TUN: Final = Path("/dev/net/tun")
 
@@ -153,7 +155,7 @@ NetworkNamespacePath=/run/netns/lab
 """,
     "usr/lib/systemd/system/lab-exec.service": f"""{_UNIT}
 [Service]
-ExecStart=/usr/bin/python3 -IS /{_FILES}/channel.py
+ExecStart={shlex.join(channel.command("/usr/bin/python3", f"/{_FILES}"))}
 KillMode=process
 OOMPolicy=continue
 TasksMax=infinity
@@ -212,8 +214,8 @@ class Kernel(Machine):
     def format(self) -> None:
         """Also add the first process and the channel's server, and create the disks that are missing."""
         super().format()
-        program = Path(channel.__file__).read_text(encoding="utf-8")
-        files = {**_SYSTEM_FILES, f"{_FILES}/channel.py": program, f"{_FILES}/init": self._init()}
+        program = {f"{_FILES}/{name}": (_SOURCE / name).read_text("utf-8") for name in channel.FILES}
+        files = {**_SYSTEM_FILES, **program, f"{_FILES}/init": self._init()}
         for path, text in files.items():
             self.install(path, text, mode=0o755 if text.startswith("#!") else 0o644)
         argv, what = ("sh", "-c", _PREPARE), f"prepare the disk of {self.node}"
@@ -255,7 +257,7 @@ class Kernel(Machine):
 
     def enter_command(self, leader: int, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command of the channel's client."""
-        return (*self._in_network(), sys.executable, "-IS", channel.__file__, str(leader), *argv)
+        return (*self._in_network(), *channel.command(sys.executable, str(_SOURCE)), str(leader), *argv)
 
     def connect(self, leader: int, path: str, timeout: float) -> socket.socket:
         """Connect through the channel's server."""

@@ -15,6 +15,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from synod.early.system_calls import memfd_create, pidfd_open
+
 OUTPUT_BYTES_MAX: Final = 4096
 """How much of the end of each stream is kept. The reason for a failure is usually at the end."""
 
@@ -22,9 +24,6 @@ _READ_BYTES: Final = 65536
 _DRAIN_READS_MAX: Final = 32
 _REAP_SEC: Final = 1.0
 """How long to wait after SIGKILL. Only a process in uninterruptible sleep takes longer to die."""
-_MFD_CLOEXEC: Final = 1
-_SYS_PIDFD_OPEN: Final = 434
-"""The same on all architectures but Alpha and MIPS. glibc has a wrapper only since 2.36."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +57,7 @@ async def run(
     with contextlib.ExitStack() as stack:
         process = _start(argv, stdin, environment)
         stack.callback(_end, process)
-        watch = _pidfd_open(process.pid)
+        watch = pidfd_open(process.pid)
         stack.callback(os.close, watch)
         assert process.stdout is not None
         assert process.stderr is not None
@@ -157,7 +156,7 @@ async def _readable(descriptor: int, seconds: float) -> bool:
 @contextlib.contextmanager
 def _file_of(text: str) -> Iterator[int]:
     """Yield a descriptor from which the text can be read. It is a memfd, as the text may hold passwords."""
-    descriptor = _memfd_create("options")
+    descriptor = memfd_create("options")
     try:
         with open(descriptor, "wb", closefd=False) as file:
             file.write(text.encode())
@@ -165,28 +164,3 @@ def _file_of(text: str) -> Iterator[int]:
         yield descriptor
     finally:
         os.close(descriptor)
-
-
-# A Python that was built for an old C library, as conda's, lacks the next two functions. Such builds are
-# common on workstations, where synodctl runs fence agents for their metadata.
-
-
-def _memfd_create(name: str) -> int:
-    if hasattr(os, "memfd_create"):
-        return os.memfd_create(name, _MFD_CLOEXEC)
-    return _call_libc("memfd_create", name.encode(), _MFD_CLOEXEC)
-
-
-def _pidfd_open(pid: int) -> int:
-    if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
-    return _call_libc("syscall", _SYS_PIDFD_OPEN, pid, 0)
-
-
-def _call_libc(function: str, *arguments: int | bytes) -> int:
-    import ctypes  # only here, because the daemons do not need it
-
-    result: int = getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments)
-    if result < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return result

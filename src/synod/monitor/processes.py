@@ -12,6 +12,8 @@ import signal
 from contextlib import suppress
 from functools import partial
 
+from synod.early.system_calls import pidfd_open, pidfd_send_signal
+
 
 class Processes:
     """Each process that has connected as a stub, until it has ended, whichever program it executes then."""
@@ -25,7 +27,7 @@ class Processes:
         """Begin to keep a process running, unless it has ended."""
         if pid not in self._pidfds:
             with suppress(OSError):
-                self._pidfds[pid] = pidfd = os.pidfd_open(pid)
+                self._pidfds[pid] = pidfd = pidfd_open(pid)
                 self._selector.register(pidfd, selectors.EVENT_READ, partial(self._ended, pid))
 
     def _ended(self, pid: int) -> None:
@@ -36,4 +38,4 @@ class Processes:
         """Send SIGCONT to each process."""
         for pidfd in self._pidfds.values():
             with suppress(OSError):  # it has just ended
-                signal.pidfd_send_signal(pidfd, signal.SIGCONT)
+                pidfd_send_signal(pidfd, signal.SIGCONT)

@@ -19,6 +19,7 @@ from typing import Final
 
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
+from synod.early.system_calls import memfd_create
 from synod.net.authority import fingerprint, single_pem, verify_peer
 from synod.net.keys import TlsIdentity
 
@@ -111,7 +112,7 @@ def _context(protocol: int, identity: TlsIdentity) -> ssl.SSLContext:
 
 def _load_chain(context: ssl.SSLContext, identity: TlsIdentity) -> None:
     """Load the key through a memfd, because Python accepts only paths and keys do not belong in /tmp."""
-    descriptor = os.memfd_create("synod-identity", os.MFD_CLOEXEC)
+    descriptor = memfd_create("synod-identity")
     try:
         with open(descriptor, "wb", closefd=False) as file:
             file.write(identity.key_pem.rstrip() + b"\n" + identity.certificate_pem)

@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC
+from synod.early.system_calls import pidfd_open, spawn_in_session
 from synod.ocf.peers import notify_variables
 from synod.ocf.protocol import NOT_INSTALLED, Finished, Run
 from synod.ocf.saved import Saved
@@ -74,15 +75,9 @@ class Actions:
         """Start an action in a new session. Raises OSError if the resource agent cannot be executed."""
         self._reason = ""
         argv, environment = command_of(self._saved, run, os.getpid())
-        self._pid = os.posix_spawn(
-            argv[0],
-            argv,
-            environment,
-            setsid=True,
-            file_actions=[(os.POSIX_SPAWN_DUP2, self.writer, target) for target in (1, 2)],
-            setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),  # Python ignores them
-        )
-        self.pidfd = os.pidfd_open(self._pid)
+        variables = [os.fsencode(f"{name}={value}") for name, value in environment.items()]
+        self._pid = spawn_in_session([*map(os.fsencode, argv)], variables, self.writer)
+        self.pidfd = pidfd_open(self._pid)
 
     def finish(self) -> Finished:
         """Return the result of the action, after ``pidfd`` has become readable."""

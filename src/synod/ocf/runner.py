@@ -25,6 +25,7 @@ from typing import Final
 from synod.base.ocf import Report, View
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.early.notify import notify
+from synod.early.system_calls import memfd_create
 from synod.host.paths import Paths
 from synod.ocf import handover, rest
 from synod.ocf.actions import KILL_SEC, Actions, log, not_executed
@@ -287,7 +288,7 @@ class Runner:
 
     def _fork_stub(self, descriptors: tuple[int, ...], environment: dict[str, str]) -> None:
         """Execute synod-clone-stub, and return in a child. Raises OSError, and then leaves no child."""
-        rest_file, (stop, stop_writer), (executed, executing) = os.memfd_create("rest"), os.pipe(), os.pipe()
+        rest_file, (stop, stop_writer), (executed, executing) = memfd_create("rest"), os.pipe(), os.pipe()
         if child := os.fork():
             argv = [str(self._paths.clone_stub_program), "ocf", self._unit, str(child)]
             try:

@@ -20,6 +20,7 @@ from typing import Final
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.early.address.presence import absent
+from synod.early.system_calls import pidfd_open, pidfd_send_signal
 from synod.early.unit_names import split_name
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
@@ -48,11 +49,11 @@ def _is_running(pid: int, unit: UnitName) -> bool:
 
 def _terminate(pid: int, unit: UnitName) -> None:
     with suppress(OSError):  # the caller repeats the kill
-        process = os.pidfd_open(pid)
+        process = pidfd_open(pid)
         try:
             if _is_in_unit(pid, unit):  # the pid may be that of another process by now
                 for number in (signal.SIGTERM, signal.SIGCONT):
-                    signal.pidfd_send_signal(process, number)
+                    pidfd_send_signal(process, number)
         finally:
             os.close(process)
 

@@ -26,6 +26,7 @@ from synod.client.cluster import MANAGER
 from synod.client.errors import LockBusyError
 from synod.client.locks import INTERFACE, acquire_for_process
 from synod.early.lock_holders import members, signal_members
+from synod.early.system_calls import pidfd_open
 from synod.host import lock_groups
 from synod.loop.tasks import spawn
 from synod.model.locks import name_problem
@@ -176,7 +177,7 @@ def _supervise(
     child: subprocess.Popen[bytes], held: Lock, *, is_advisory: bool, group: str | None = None
 ) -> int:
     """Wait for the command, and return its status as a shell does. Raises IndefiniteError after a loss."""
-    exited = os.pidfd_open(child.pid)
+    exited = pidfd_open(child.pid)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: _send(child, received))
     for number in (signal.SIGINT, signal.SIGQUIT):  # the terminal sends these to the command too

@@ -16,6 +16,7 @@ import stat
 from typing import NamedTuple
 
 from synod.early.mount_table import Mount, read_text
+from synod.early.system_calls import pidfd_open
 
 SECTOR_BYTES = 512
 OPEN_SEC = 0.25
@@ -204,7 +205,7 @@ def _is_claimed(node: str) -> bool:
         except OSError as error:
             os._exit(error.errno == errno.EBUSY)
         os._exit(0)
-    process = os.pidfd_open(pid)
+    process = pidfd_open(pid)
     has_ended = select.select([process], [], [], PROBE_SEC)[0]
     os.close(process)
     return bool(has_ended) and os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 1
