@@ -108,7 +108,7 @@ async def test_a_peer_that_leaves_without_an_answer_is_unknown(bus, systemd, eve
 
 
 async def test_4000_quick_calls_keep_the_connection(bus, systemd):
-    # Not a test of speed: dbus-next needs half a minute for them on a busy machine.
+    # Not a test of speed, hence the long timeout.
     calls = (ask(bus, "Echo", str(number), timeout_msec=120_000) for number in range(4000))
     answers = await asyncio.gather(*calls)
     assert answers == [str(number) for number in range(4000)]

@@ -27,7 +27,7 @@ def test_only_the_shim_imports_a_library():
         for node in ast.walk(ast.parse(text)) if "dbus_" in text else ():
             names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
             names += [node.module or ""] if isinstance(node, ast.ImportFrom) else []
-            if any(name.split(".")[0] in ("dbus_fast", "dbus_next") for name in names):
+            if any(name.split(".")[0] == "dbus_fast" for name in names):
                 found.add(path.name)
     assert found == {"shim.py"}
 

@@ -1,9 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Imports the asynchronous D-Bus library: dbus-fast, or its predecessor dbus-next as a fallback.
+"""Adapts dbus-fast, the asynchronous D-Bus library. Other modules use only the names that are exported here.
 
-Both offer the same low-level names, and other modules use only those that are re-exported here.
-``SYNOD_DBUS=next`` selects dbus-next, for tests. In measurements, dbus-next needs ten times the CPU time for
-signals. Neither library fails a call that is made after a disconnect (see bus.py).
+The library does not fail a call that is made after a disconnect (see bus.py).
 """
 
 import asyncio
@@ -14,29 +12,12 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from dbus_fast import BusType, Message, MessageFlag, MessageType, Variant
-    from dbus_fast._private.unmarshaller import Unmarshaller
-    from dbus_fast.aio.message_bus import MessageBus
-    from dbus_fast.errors import AuthError, InvalidAddressError
-elif os.environ.get("SYNOD_DBUS") == "next":
-    from dbus_next import BusType, Message, MessageFlag, MessageType, Variant
-    from dbus_next._private.unmarshaller import Unmarshaller
-    from dbus_next.aio import MessageBus
-    from dbus_next.errors import AuthError, InvalidAddressError
-else:
-    try:
-        from dbus_fast import BusType, Message, MessageFlag, MessageType, Variant
-        from dbus_fast._private.unmarshaller import Unmarshaller
-        from dbus_fast.aio import MessageBus
-        from dbus_fast.errors import AuthError, InvalidAddressError
-    except ModuleNotFoundError:
-        from dbus_next import BusType, Message, MessageFlag, MessageType, Variant
-        from dbus_next._private.unmarshaller import Unmarshaller
-        from dbus_next.aio import MessageBus
-        from dbus_next.errors import AuthError, InvalidAddressError
+from dbus_fast import BusType, Message, MessageFlag, MessageType, Variant
+from dbus_fast._private.unmarshaller import Unmarshaller
+from dbus_fast.aio.message_bus import MessageBus
+from dbus_fast.errors import AuthError, InvalidAddressError
 
 __all__ = [
     "AuthError",
@@ -66,7 +47,7 @@ _FDS_MAX: Final = 16
 class _Frames:
     """Splits a connection's bytes into messages, and discards large unrequested messages without decoding.
 
-    The libraries decode every message, of up to 128 MiB, and read until the socket is empty. That would let
+    The library decodes every message, of up to 128 MiB, and reads until the socket is empty. That would let
     another user stop the loop that renews the lease. Replies may be large, because the bus delivers only
     those that this connection has requested. Source: D-Bus Specification, "Message Format".
     """
@@ -143,8 +124,8 @@ def _decode(data: bytearray) -> Message | None:
 class Connection(MessageBus):
     """A message bus connection that limits what it decodes, and detects a close during authentication.
 
-    Both libraries read the handshake until a line ends, and treat end-of-file as "no data yet". They then
-    spin without yielding, which blocks the whole event loop. dbus-daemon closes a connection immediately
+    The library reads the handshake until a line ends, and treats end-of-file as "no data yet". It then
+    spins without yielding, which blocks the whole event loop. dbus-daemon closes a connection immediately
     when it has too many or is shutting down.
     """
 
@@ -238,7 +219,7 @@ class Connection(MessageBus):
         return line[:-2].decode()
 
     def close(self) -> None:
-        """Close the socket now, in whatever state it is; the libraries leave that to garbage collection."""
+        """Close the socket now, in whatever state it is; the library leaves that to garbage collection."""
         # dbus-fast 5 has no socket before connect() or after a failed connect(). If the library has closed
         # the socket, the descriptor's number may already belong to another socket.
         if self._sock is not None and self._sock.fileno() >= 0:
@@ -277,7 +258,7 @@ class PeerConnection(Connection):
 
     def _receive(self, message: Message) -> None:
         if message.message_type is MessageType.ERROR and not self._is_named:
-            # The libraries insist on a unique name, and only a bus knows their call of Hello.
+            # The library insists on a unique name, and only a bus knows its call of Hello.
             self._is_named, message.message_type, message.body = True, MessageType.METHOD_RETURN, [":0.0"]
         self._process_message(message)
 
