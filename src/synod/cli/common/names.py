@@ -8,7 +8,7 @@ suggestion after an error. Source: systemctl(1), for unit names without a suffix
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 from click.shell_completion import CompletionItem
@@ -23,6 +23,11 @@ from synod.base.ids import is_node_name, is_ticket_name, is_unit_name, prefix_le
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.cli.common.client import query
 from synod.early.unit_names import UNIT_TYPES
+
+if TYPE_CHECKING:
+    ParamType = click.ParamType[Any, Any]
+else:
+    ParamType = click.ParamType  # Debian's click takes no type arguments
 
 PORT_MAX: Final = 65535
 COMPLETION_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -55,7 +60,7 @@ class VerbGroup(click.Group):
         return super().resolve_command(ctx, args)
 
 
-class Unit(click.ParamType):
+class Unit(ParamType):
     """A unit name; ``.service`` is appended if the name has no type suffix."""
 
     name = "unit"
@@ -86,7 +91,7 @@ class Unit(click.ParamType):
         return _offer(methods.LIST_UNITS, lambda row: row["unit"], incomplete)
 
 
-class Node(click.ParamType):
+class Node(ParamType):
     """A node name: the first label of a host name."""
 
     name = "node"
@@ -105,7 +110,7 @@ class Node(click.ParamType):
         return _offer(methods.LIST_NODES, lambda row: row["name"], incomplete)
 
 
-class Ticket(click.ParamType):
+class Ticket(ParamType):
     """The name of a ticket."""
 
     name = "ticket"
@@ -123,7 +128,7 @@ class Ticket(click.ParamType):
         return _offer(methods.LIST_TICKETS, lambda row: row["ticket"], incomplete)
 
 
-class Site(click.ParamType):
+class Site(ParamType):
     """The name of a site. In an option, an empty name means the default."""
 
     name = "site"
@@ -141,7 +146,7 @@ class Site(click.ParamType):
         return _offer(methods.LIST_SITES, lambda row: row["site"], incomplete)
 
 
-class Address(click.ParamType):
+class Address(ParamType):
     """``HOST``, ``HOST:PORT``, an IPv6 address or ``[IPv6]:PORT``, converted to (host, port or None)."""
 
     name = "address"
@@ -158,7 +163,7 @@ class Address(click.ParamType):
             self.fail(str(error), param, ctx)
 
 
-class Span(click.ParamType):
+class Span(ParamType):
     """A time span of systemd.time(7), converted to microseconds."""
 
     name = "span"

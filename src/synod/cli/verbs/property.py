@@ -6,11 +6,12 @@ from click.shell_completion import CompletionItem
 
 from synod.api import methods
 from synod.api.parameters import PropertyParams
+from synod.cli.common.names import ParamType
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.model.attributes import PROPERTIES, check_property
 
 
-class Property(click.ParamType):
+class Property(ParamType):
     """``NAME=VALUE`` for a property of the cluster, converted to (name, value)."""
 
     name = "property"

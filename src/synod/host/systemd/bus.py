@@ -5,7 +5,7 @@ Every call ends with a reply, a definite error (the call had no effect) or an In
 unknown). A call that fails before it was written to the socket has a definite error. This module does not
 interpret the calls.
 
-Calls are queued because dbus-daemon refuses the 129th pending reply of a connection. The libraries serve
+Calls are queued because dbus-daemon refuses the 129th pending reply of a connection. The library serves
 only as a transport, because they never complete calls that are pending at a disconnect or are made after it.
 
 Source: D-Bus Specification, "Message Protocol"; dbus-daemon(1), "limit".
@@ -295,7 +295,7 @@ class Bus:
                 member=message.member or "",
                 body=message.body,
             )
-            with reported():  # the libraries only log a handler's error
+            with reported():  # the library only logs a handler's error
                 for listener in self._listeners:
                     listener.received(signal)
         elif message.message_type is not MessageType.METHOD_CALL and message.reply_serial in self._pending:

@@ -148,6 +148,12 @@ class Connection(MessageBus):
         """Receives each call above UNREQUESTED_BYTES_MAX, without its arguments."""
         self._unsent: deque[tuple[memoryview, list[int], asyncio.Future[None]]] = deque()
 
+    @property
+    def _socket(self) -> socket.socket:
+        """The library's socket, once connect() has created it."""
+        assert self._sock is not None
+        return self._sock
+
     def send(self, msg: Message) -> Any:
         """Send a message; return a future that completes when the write has succeeded or failed."""
         msg.serial = msg.serial or self.next_serial()
@@ -167,7 +173,7 @@ class Connection(MessageBus):
         try:
             while self._unsent:
                 data, fds, written = self._unsent[0]
-                count = socket.send_fds(self._sock, [data], fds) if fds else self._sock.send(data)
+                count = socket.send_fds(self._socket, [data], fds) if fds else self._socket.send(data)
                 if count < len(data):
                     self._unsent[0] = data[count:], [], written
                     continue
@@ -175,13 +181,13 @@ class Connection(MessageBus):
                 if not written.done():
                     written.set_result(None)
         except BlockingIOError:
-            self._loop.add_writer(self._fd, self._write, True)
+            self._loop.add_writer(self._socket.fileno(), self._write, True)
         except OSError as error:
             self._fail_unsent()
             self._finalize(error)
         else:
             if is_polling:
-                self._loop.remove_writer(self._fd)
+                self._loop.remove_writer(self._socket.fileno())
 
     def _fail_unsent(self, _: object = None) -> None:
         while self._unsent:
@@ -196,8 +202,8 @@ class Connection(MessageBus):
 
     def _replace_reader(self) -> None:
         if not self.ended.done():
-            frames = _Frames(self._sock, lambda call: self.on_oversized(call))
-            self._loop.add_reader(self._fd, self._read, frames)
+            frames = _Frames(self._socket, lambda call: self.on_oversized(call))
+            self._loop.add_reader(self._socket.fileno(), self._read, frames)
 
     def _read(self, frames: _Frames) -> None:
         try:
@@ -212,7 +218,7 @@ class Connection(MessageBus):
     async def _auth_readline(self) -> str:
         line = b""
         while not line.endswith(b"\r\n"):
-            chunk = await self._loop.sock_recv(self._sock, 1024)
+            chunk = await self._loop.sock_recv(self._socket, 1024)
             if not chunk or len(line) > _AUTH_LINE_BYTES_MAX:
                 raise ConnectionResetError("the bus closed the connection during authentication")
             line += chunk
@@ -223,8 +229,8 @@ class Connection(MessageBus):
         # dbus-fast 5 has no socket before connect() or after a failed connect(). If the library has closed
         # the socket, the descriptor's number may already belong to another socket.
         if self._sock is not None and self._sock.fileno() >= 0:
-            self._loop.remove_reader(self._fd)
-            self._loop.remove_writer(self._fd)
+            self._loop.remove_reader(self._socket.fileno())
+            self._loop.remove_writer(self._socket.fileno())
             with contextlib.suppress(OSError):
                 self._sock.shutdown(socket.SHUT_RDWR)
         self._close_socket()
@@ -232,6 +238,7 @@ class Connection(MessageBus):
 
     def _close_socket(self) -> None:
         if self._sock is not None:
+            assert self._stream is not None
             with contextlib.suppress(OSError):
                 self._stream.close()
             self._sock.close()
@@ -245,10 +252,10 @@ class PeerConnection(Connection):
     async def _authenticate(self) -> None:
         # With BEGIN, as sd-bus sends it. The first message then cannot arrive in the same read as that line.
         uid = str(os.getuid()).encode().hex()
-        await self._loop.sock_sendall(self._sock, f"\0AUTH EXTERNAL {uid}\r\nBEGIN\r\n".encode())
+        await self._loop.sock_sendall(self._socket, f"\0AUTH EXTERNAL {uid}\r\nBEGIN\r\n".encode())
         line = b""
         while not line.endswith(b"\r\n"):  # byte by byte, because a signal may follow
-            byte = await self._loop.sock_recv(self._sock, 1)
+            byte = await self._loop.sock_recv(self._socket, 1)
             if not byte or len(line) > _AUTH_LINE_BYTES_MAX:
                 raise ConnectionResetError("the peer closed the connection during authentication")
             line += byte
