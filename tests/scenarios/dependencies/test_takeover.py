@@ -8,7 +8,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Drain, MoveTo, StopUnits, TicketRequest
+from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.model.spec import Reaction, UnitSpec
 from tests.scenarios.helpers import (
@@ -284,3 +284,18 @@ def test_an_instance_without_a_desired_state_starts_its_provider(cause: str) -> 
     world["b"].enabled.append(u("agent"))
     world["b"].shut_down(is_reboot=True) if cause == "boot" else world["b"].services.crash(u("agent"))
     becomes(world, lambda: (where(world, "agent"), where(world, "db")) == ("b", "c"), "both run")
+
+
+def test_an_unclean_stop_of_a_per_node_provider_is_not_repeated_as_a_failed_run() -> None:
+    """The state "failed" of its instances looks like that of a batch unit that the follower waits for."""
+    web = spec("web", colocate_with="vip", requires_any="vip base")
+    world = cluster(on("vip", "a", "b", instances=None), on("base", "c"), web)
+    behave(world, "vip", is_unclean=True)
+    world.run(3 * SEC)
+    for name in ("vip", "web"):
+        assert synodctl(world, "c", StartUnits(unit=u(name), is_waiting=True)).status == 0
+    for node in "ab":
+        systemctl(world, node, "stop", "vip")
+    world.run(60 * SEC)
+    assert [world[node].services.runs(u("vip")) for node in "ab"] == [1, 1]
+    assert (where(world, "vip"), where(world, "web")) == ("", "")

@@ -30,11 +30,6 @@ def test_the_wanted_units_outlast_calm_runs_without_an_operator(first: int) -> N
         play_calm(make_calm_run(seed))
 
 
-def test_an_unclean_stop_of_a_per_node_provider_is_not_repeated_as_a_failed_run() -> None:
-    """Otherwise the unit that is colocated with the provider starts and stops endlessly."""
-    play(make_fuzz_run(731291, (2, 7, 8, 13, 22, 29)))
-
-
 @pytest.mark.sweep(keep=0)
 def test_the_schedules_do_something() -> None:
     fuzz_runs = [make_fuzz_run(seed) for seed in range(0, 300, 10)]
