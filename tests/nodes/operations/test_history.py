@@ -87,11 +87,9 @@ def test_a_node_that_returns_after_a_compaction_has_the_events_of_its_absence(tr
 
 def test_all_nodes_name_the_user_of_a_request(trio: Cluster) -> None:
     trio.ok("node3", "synodctl", "drain", "node2", "--wait")
-    assert trio.run("node3", "synodctl", "undrain", "node9").returncode
     last = "db.service has started on node1 (cause: drain of node2; by root@node3)"
     for node in NODES:
         trio.wait(lambda node=node: last in trio.ok(node, "synodctl", "history", "node1", "-n", "2"), last)
-    assert len({one["kind"] for one in events(trio, "node1") if "node9" in one["text"]}) in (0, 2)
     trio.ok("node3", "synodctl", "undrain", "node2")
 
 

@@ -41,7 +41,7 @@ def test_a_node_is_off_from_its_shutdown_to_its_boot(world: CheckedWorld) -> Non
     world[B].power_on()
     becomes(world, lambda: shown(world) == "online", "b is back")
     cut_off(world)
-    assert shown(world) in ("lost", "fenced")
+    assert shown(world) == "lost"
 
 
 def test_a_node_that_is_off_is_removed_and_then_starts_nothing(world: CheckedWorld) -> None:

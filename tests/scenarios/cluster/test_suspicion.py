@@ -130,7 +130,7 @@ def test_a_frozen_agent_is_suspected_by_all_and_trusted_again() -> None:
     world.run(5 * SEC)
     for name in "ab":
         node_state, accusers = shown(world, name, "c")
-        assert node_state in ("suspect", "lost")
+        assert node_state == "lost"
         assert accusers
     world.run(10 * SEC)
     for name in "ab":

@@ -69,7 +69,7 @@ def test_nobody_takes_over_while_something_is_left(stuck: dict[str, int]) -> Non
     order = Order(world)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     world.run(60 * SEC)
-    assert where(world, "db") in ("", "b")
+    assert where(world, "db") == ("b" if "stuck" in stuck else "")
     assert world["b"].boots == 1
     assert [grant.node for grant in row(world, "db").grants.values()] == ["b"]
     (text,) = alarms(world)
@@ -89,7 +89,7 @@ def test_its_node_is_reset(stuck: dict[str, int], home: str) -> None:
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     becomes(world, lambda: where(world, "db") == "c", "db runs elsewhere", 20 * SEC)
     assert len(where(world, "web")) == 1
-    assert world["b"].boots == 2 or not world["b"].is_on
+    assert world["b"].boots == 2
     assert "this node will be reset (OnStopFailure=fence)" in raised(world)[-1]
     assert alarms(world) == []
 

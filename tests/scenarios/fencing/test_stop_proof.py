@@ -91,7 +91,7 @@ def test_a_resource_that_stays_reaches_on_stop_failure(name: str) -> None:
     world = running(name, fences_when_stuck=True)
     drain(world)
     becomes(world, lambda: where(world, name) == "c", "c takes over")
-    assert world["b"].boots == 2 or not world["b"].is_on
+    assert world["b"].boots == 2
 
 
 @pytest.mark.parametrize("has_new_agent", [False, True])
@@ -102,7 +102,7 @@ def test_a_node_that_is_cut_off_with_the_resource_is_reset(name: str, has_new_ag
     if has_new_agent:
         world["b"].kill_agent()
     becomes(world, lambda: where(world, name) == "c", "c takes over")
-    assert world["b"].boots == 2 or not world["b"].is_on
+    assert world["b"].boots == 2
 
 
 @pytest.mark.parametrize("event", [drain, cut_off, lambda world: world["b"].shut_down(is_reboot=False)])
@@ -163,7 +163,7 @@ def test_a_shutdown_that_hangs_with_the_resource_ends_with_a_reset(name: str) ->
     world = running(name)
     world["b"].shut_down(is_reboot=False, tail=HOUR)
     becomes(world, lambda: where(world, name) == "c", "c takes over")
-    assert world["b"].boots == 2 or not world["b"].is_on
+    assert world["b"].boots == 2
 
 
 @pytest.mark.parametrize("delay", range(4, 14))

@@ -152,7 +152,7 @@ def test_a_start_that_passed_the_gate_just_before_it_was_closed_is_not_overlooke
     world.run(30 * MSEC)
     world.systemctl("a", "start", u("db"))
     world.run(5 * SEC)  # the checkers look at the grant
-    assert where(world, "db") in ("", "a")
+    assert where(world, "db") == "a"
 
 
 def test_a_gate_that_waits_says_why_the_await_beside_it_was_refused() -> None:

@@ -328,7 +328,7 @@ def test_a_masked_process_keeps_the_grant_until_it_is_gone() -> None:
     assert systemctl(world, node, "stop", "db").status == 0
     start = world.systemctl("abc".replace(node, "")[0], "start", u("db"))
     world.run(2 * SEC)
-    assert where(world, "db") in ("", node)
+    assert (where(world, "db"), [grant.node for grant in row(world, "db").grants.values()]) == ("", [node])
     world.wait(start)
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs again")
 

@@ -77,6 +77,7 @@ def test_a_node_that_is_cut_off_starts_no_instance(instances: int | None, has_ru
     world.run(10 * SEC)
     world.network.heal_all()
     becomes(world, lambda: not world["c"].services.is_busy(), "the start is over")
+    assert start.status == 1 or instances is None
     assert (where(world, "db"), where(world, "web")) == (("abc", "") if start.status == 0 else ("", "a"))
     assert not have_met(order)
 

@@ -271,7 +271,8 @@ def test_a_start_of_which_nothing_is_known_yet_is_no_copy_that_is_down() -> None
     systemctl(world, "c", "start", "db")
     world.network.heal_all()
     world.run(5 * SEC)  # the checkers count
-    assert (where(world, "db"), list(row(world, "db").found)) in [("c", [C]), ("", [])]
+    assert world["c"].services.runs(u("db")) == 1
+    assert (where(world, "db"), list(row(world, "db").found)) == ("", [])
 
 
 @pytest.mark.parametrize("gap", range(4))
