@@ -267,7 +267,6 @@ def test_an_agent_restart_does_not_extend_a_gate_timeout() -> None:
 
 
 def test_a_start_that_runs_out_of_time_before_its_new_agent_has_a_log_stays_a_request() -> None:
-    """Seed 2955."""
     world = with_gate_timeout(2 * SEC, start_usec=4 * SEC)
     start = world.systemctl("c", "start", u("web"))
     world.run(100 * MSEC)
@@ -309,7 +308,7 @@ def test_a_start_canceled_without_an_agent_never_runs() -> None:
 
 @pytest.mark.parametrize("msec", range(0, 300, 20))
 def test_a_new_agent_does_not_cancel_another_client_s_stop_request(msec: int) -> None:
-    """Seed 89363: the start is cancelled before its gate asks again."""
+    """The start is cancelled before its gate asks again."""
     world = running(on("db", "b"), on("web", "c", instances=None, requires="db", after="db"), names="")
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
     world.systemctl("c", "start", u("web"))
@@ -327,7 +326,6 @@ def test_a_new_agent_does_not_cancel_another_client_s_stop_request(msec: int) ->
 
 
 def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_canceled_by_the_next_agent() -> None:
-    """Seed 60."""
     world = with_slow_db()
     start, specs = world.systemctl("c", "start", u("web")), dict(world["c"].specs)
     world.run(100 * MSEC)
@@ -345,7 +343,6 @@ def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_canceled_by_th
 def test_a_start_that_loses_its_annotation_while_an_agent_waits_for_the_log_is_not_canceled(
     is_said: bool, is_killed_again: bool
 ) -> None:
-    """Seeds 42746 and 51879."""
     world = with_slow_db()
     start, specs = world.systemctl("c", "start", u("web")), dict(world["c"].specs)
     world.run(100 * MSEC if is_said else 0)
@@ -367,7 +364,7 @@ def test_a_start_that_loses_its_annotation_while_an_agent_waits_for_the_log_is_n
 
 
 def test_a_start_that_its_provider_has_cancelled_is_not_canceled_by_the_next_agent() -> None:
-    """Seed 17381: the agent dies before it observes the effects of its own stop of a mirror."""
+    """The agent dies before it observes the effects of its own stop of a mirror."""
     web = on("web", "c", requires="db slow", after="db slow")
     world = running(on("db", "b"), on("slow", "a"), web, on("other", "c", requires="db"), names="other")
     behave(world, "slow", start_usec=3 * SEC)

@@ -100,7 +100,7 @@ def test_who_cannot_be_heard_may_run_what_had_no_number(log: Log) -> None:
 
 
 def test_who_cannot_be_heard_may_have_begun_what_it_was_granted(log: Log) -> None:
-    """For a while the only annotation that counts is from a node that knows no number (seed 209725)."""
+    """For a while, the only annotation that counts is from a node that knows no limit."""
     log.report(A, UnitSpec(unit=APP))
     log.report(B, UnitSpec(unit=APP))
     log.add(SetDesired(unit=APP, node=A, desired=Desired.STARTED))
@@ -141,7 +141,7 @@ def test_a_lease_that_is_over_proves_that_a_limited_copy_is_gone(log: Log) -> No
 
 
 def test_a_lease_that_is_over_proves_nothing_of_what_was_told_since(log: Log) -> None:
-    """Seed 5371: the unit ran without a limit, so without a watchdog, until its annotation changed."""
+    """The unit ran without a limit, and so without a watchdog, until its annotation changed."""
     log.add(SetNode(node=B, state=NodeState.LOST))
     since = log.state.nodes[B].since
     found_by(log, B)

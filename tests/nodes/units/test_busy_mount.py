@@ -96,7 +96,7 @@ def test_its_provider_waits_until_it_is_free(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("node", ["node1", "node2"])
 def test_its_restart_does_not_hold_up_what_goes_down_after_it(cluster: Cluster, node: str) -> None:
-    """Seed 12298."""
+    """Otherwise each waits for the other: one for its stop, and the other for its start."""
     units = {
         MOUNT: mount(f"Nodes={node}", "After=db.service", "PropagatesStopTo=db.service"),
         "user-of-it.service": f"[X-Synod]\nNodes=node3\nRequires={MOUNT}\nAfter={MOUNT}\n{SERVICE}",

@@ -124,7 +124,7 @@ def test_frozen_it_is_not_restarted_by_its_own_node() -> None:
 
 @pytest.mark.parametrize("instances", [1, None])
 def test_frozen_a_start_under_way_at_the_revoke_carries_its_dependents(instances: int | None) -> None:
-    """It comes up when its gate is closed already, and its hold needs the gate (fuzz seed 209757)."""
+    """It comes up when its gate is already closed, and its hold needs the gate."""
     db = on("db", "a", tickets=("north",), stops_without_ticket=False, instances=instances)
     world = cluster(db, on("web", "a", requires="db", after="db"))
     behave(world, "db", start_usec=SEC, restart_usec=SEC // 10)
@@ -220,7 +220,6 @@ def test_a_per_node_unit_is_stopped_and_comes_back() -> None:
 def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way_and_fails(
     is_revoked: bool,
 ) -> None:
-    """Seed 18909."""
     world, _ = running(spec("db", tickets=("north",), instances=None))
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
     behave(world, "db", "b", stop_usec=2 * SEC, stuck=1)
@@ -235,7 +234,6 @@ def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way_and
 
 
 def test_a_start_that_goes_on_without_its_ticket_is_waited_for() -> None:
-    """Seed 33155."""
     world = cluster(FROZEN, on("web", "b", after="db"))
     world.run(3 * SEC)
     set_ticket(world, "grant")
@@ -287,7 +285,7 @@ def test_a_unit_started_on_one_node_only_needs_the_ticket_as_well() -> None:
 
 
 def test_a_start_that_is_refused_does_not_save_an_instance_without_its_ticket() -> None:
-    """Seed 98017: it replaced the stop job, which waited for a dependent."""
+    """The start replaces the stop job, which waits for a dependent."""
     db = spec("db", tickets=("north",), instances=None)
     world, _ = running(db, on("web", "c", binds_to="db", after="db"), start="web")
     behave(world, "web", stop_usec=2 * SEC)

@@ -148,7 +148,7 @@ def test_a_stop_that_is_stuck_holds_up_no_start() -> None:
 
 
 def test_the_start_of_an_instance_with_units_ordered_after_it_is_reported_at_once() -> None:
-    """Seed 75702: other observations are batched for a tenth of a second before they are reported."""
+    """Other observations are batched for a tenth of a second before they are reported."""
     world = cluster(on("db", "b", instances=None), on("web", "c", after="db"))
     world.run(3 * SEC)
     behave(world, "db", start_usec=SEC)

@@ -167,7 +167,7 @@ def test_it_is_not_done_again_for_a_unit_that_moves() -> None:
 
 
 def test_it_is_not_done_again_for_a_unit_that_is_evicted() -> None:
-    """It would take that room itself, end, give it back to the one that left, and so on (seed 57572)."""
+    """It would take that room itself, end, give it back to the one that left, and so on."""
     world = cluster(
         on("tables", "a", uses="memory:2", priority=2),
         on("report", "a", uses="memory:3", priority=1, requires="tables", after="tables"),
@@ -215,7 +215,7 @@ def test_a_unit_that_needs_it_to_stay_active_does_not_start(key: str) -> None:
 
 
 def test_a_unit_is_exported_once_the_start_it_is_ordered_after_is_abandoned() -> None:
-    """Seed 83276: it came up while the earlier unit seemed to be starting, and was never rechecked."""
+    """It comes up while the earlier unit seems to be starting, so it has to be checked again."""
     web, app = on("web", "b", requires="tables", after="tables"), on("app", "a", after="web")
     world = cluster(on("tables", "c", instances=None), web, app)
     world.run(3 * SEC)
@@ -232,7 +232,7 @@ def test_a_unit_is_exported_once_the_start_it_is_ordered_after_is_abandoned() ->
 
 
 def test_a_cycle_through_the_end_of_a_oneshot_ends() -> None:
-    """Seed 21391: the command's end stopped web and app, whose end asked for web, and so for the command."""
+    """The oneshot's end stops web and app, whose end asks for web, and so for the oneshot."""
     web = on("web", "b", requires="tables", after="tables", stop_propagated_from="tables")
     app = on("app", "b", requires="web", after="web", on_success="web")
     world = cluster(spec("tables", nodes="a b", instances=2), web, app)
@@ -245,7 +245,7 @@ def test_a_cycle_through_the_end_of_a_oneshot_ends() -> None:
 
 
 def test_a_start_skipped_at_boot_without_a_grant_does_not_count_as_completed() -> None:
-    """Seed 69110: the grant arrived before the skip was observed, and a dependent started without db."""
+    """The grant arrives before the skip is observed. No dependent may start without db."""
     world = cluster(on("db", "a"), on("other", "a"))
     systemctl(world, "a", "start", "other")  # the watchdog is armed, so a gate opens at once
     agent = world["a"].agent
@@ -286,7 +286,7 @@ def test_a_start_that_has_waited_for_its_gate_and_comes_to_nothing_is_not_made_a
 
 @pytest.mark.parametrize("is_orderly", [True, False])
 def test_a_oneshot_that_runs_again_for_a_failover_stops_conflicting_units(*, is_orderly: bool) -> None:
-    """Seed 62523: it waited for a conflicting unit whose stop had not been requested."""
+    """Otherwise it waits for a conflicting unit whose stop nobody has requested."""
     web = on("web", "b", "c", requires="tables", after="tables")
     world = cluster(on("tables", "a"), web, on("backup", "a", instances=None, conflicts="tables"))
     behave(world, "tables", is_brief=True)
@@ -305,7 +305,7 @@ def test_a_oneshot_that_runs_again_for_a_failover_stops_conflicting_units(*, is_
 
 
 def test_a_start_that_has_joined_the_work_under_way_is_not_canceled_by_its_end() -> None:
-    """Seed 81467: its gate was still waiting, for the provider, when the job was gone."""
+    """Its gate is still waiting for the provider when the job ends."""
     world = cluster(on("db", "a", failure_limit=1), on("tables", "b", requires="db", after="db"))
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
@@ -322,7 +322,7 @@ def test_a_start_that_has_joined_the_work_under_way_is_not_canceled_by_its_end()
 
 
 def test_it_is_not_done_again_for_a_unit_that_is_bound_to_it() -> None:
-    """The oneshot's end stops web. That stop must not run the oneshot again (seed 731748)."""
+    """The oneshot's end stops web. That stop must not run the oneshot again."""
     world = cluster(
         on("disk", "a", stops_when_unneeded=True),
         on("tables", "a", requires="disk", after="disk", stops_when_unneeded=True),

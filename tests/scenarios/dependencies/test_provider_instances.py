@@ -120,7 +120,7 @@ def test_a_stop_of_all_instances_reaches_the_dependent_before_any_of_them(
 
 @pytest.mark.parametrize("node", ["a", "c"])
 def test_a_unit_bound_to_two_instances_is_stopped_together_with_them(node: str) -> None:
-    """Seed 730143: the lack of an instance and the unit's own stop queued it again and again in one step."""
+    """Both the lack of an instance and its own stop queue the unit, yet the step has to end."""
     shares = (Share(unit=u("db"), count=2),)
     web = spec("web", instances=None, binds_to="db", after="db", shares=shares)
     world = cluster(on("db", "a", "b", instances=2), web)

@@ -324,7 +324,7 @@ def test_a_head_that_comes_back_by_its_restart_waits_for_its_parts() -> None:
 
 
 def test_nobody_waits_for_a_dependent_of_a_unit_stopped_on_all_its_nodes() -> None:
-    """Seed 60157: Instances=all counted as starting for ever."""
+    """A unit with Instances=all must not count as starting for ever."""
     web = on("web", "b", requires="db", after="db")
     world = cluster(on("db", "c", instances=None), web, on("app", "a", after="web"))
     world.run(3 * SEC)

@@ -213,7 +213,7 @@ def test_no_node_is_reset_for_a_per_node_unit() -> None:
 
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_unit_bound_to_a_lost_provider_is_stopped_again(count: int) -> None:
-    """Seed 417: it ran on after its first stop job; also where one of two instances is not enough."""
+    """It survives its first stop job. The same holds if it needs both of two instances."""
     share = Share(unit=u("db"), count=count)
     web = on("web", "c", binds_to="db", after="db", shares=(share,) if count > 1 else ())
     world = cluster(on("db", *"ab"[:count], instances=count), web)
@@ -228,7 +228,7 @@ def test_a_unit_bound_to_a_lost_provider_is_stopped_again(count: int) -> None:
 
 
 def test_a_unit_whose_stop_propagates_to_its_provider_is_stopped_again() -> None:
-    """Seed 2413: its provider waited for it, and it was taken for one that is on its way down."""
+    """Its provider waits for it, so it must not count as stopping after its stop job has failed."""
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", propagates_stop_to="db"))
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "web").status == 0
@@ -239,7 +239,7 @@ def test_a_unit_whose_stop_propagates_to_its_provider_is_stopped_again() -> None
 
 @pytest.mark.parametrize("behaviour", [{}, {"stuck": 1}, {"linger_usec": 3 * SEC}], ids=str)
 def test_a_per_node_unit_is_down_before_a_conflicting_unit_starts(behaviour: dict[str, int]) -> None:
-    """Seed 16354: one copy ran on, and nobody stopped it again; and what has just come up is heeded."""
+    """One instance survives its stop, and has to be stopped again."""
     world = cluster(spec("db", instances=None), on("web", "b", conflicts="db"))
     world.run(3 * SEC)
     assert systemctl(world, "c", "start", "db").status == 0
@@ -253,7 +253,7 @@ def test_a_per_node_unit_is_down_before_a_conflicting_unit_starts(behaviour: dic
 
 
 def test_a_unit_that_survived_a_stop_for_a_lost_node_serves_others_again() -> None:
-    """Seed 31470: it was kept back for a barrier that nobody waited for any more."""
+    """A barrier that nobody waits for any more must not keep it from counting as up."""
     web = on("web", "c", requires="db", after="db")
     world = cluster(on("db", "a", "b"), web, on("app", "a", "b", requires="web", after="web"))
     world.run(3 * SEC)
@@ -319,7 +319,7 @@ def test_a_failed_stop_is_retried_only_after_the_dependents_have_stopped() -> No
 
 
 def test_a_failed_stop_is_retried_for_a_provider_that_goes_down_with_the_unit() -> None:
-    """Seed 11147: its own barrier was taken for a stop that is under way, and nobody made one."""
+    """The unit's own barrier is no sign that a stop job is under way."""
     web = on("web", "a", requires="db", after="db", propagates_stop_to="db")
     world = cluster(on("db", "a"), web, on("proxy", "b", requires="web", after="web"))
     assert systemctl(world, "c", "start", "web").status == 0
@@ -330,7 +330,7 @@ def test_a_failed_stop_is_retried_for_a_provider_that_goes_down_with_the_unit() 
 
 
 def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> None:
-    """Seed 42415: what had run on after a stop job stayed without one, and was never up for others."""
+    """Without a hold, a unit that has survived its stop job never counts as up for others."""
     world = cluster(on("db", "a"))
     systemctl(world, "a", "start", "db")
     node, db = node_of(world, "a"), u("db")
@@ -348,7 +348,7 @@ def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> Non
 
 
 def test_a_dependent_whose_stop_was_cancelled_by_a_start_is_stopped_again() -> None:
-    """Seed 59983: it ran on, and passed for one that goes down by a job of its own."""
+    """It keeps running, and must not count as stopping by a job of its own."""
     web = on("web", "a", requires="db", after="db", propagates_stop_to="db", instances=None)
     world = cluster(on("db", "a"), web)
     systemctl(world, "a", "start", "web")
@@ -360,7 +360,7 @@ def test_a_dependent_whose_stop_was_cancelled_by_a_start_is_stopped_again() -> N
 
 
 def test_a_shutdown_does_not_wait_for_ever_for_a_later_unit_that_ran_on() -> None:
-    """Seed 68222: db waited for web, which only comes after it, and which nobody stopped again."""
+    """web is only ordered after db, and nothing stops it again."""
     world = cluster(on("db", "a"), on("web", "a", wants="db", after="db"))
     systemctl(world, "a", "start", "web")
     behave(world, "web", stuck=1, stop_usec=2 * SEC)
@@ -383,7 +383,7 @@ def test_no_mirror_is_started_in_a_shutdown() -> None:
 
 
 def test_a_unit_that_survived_its_stop_is_up_again_with_a_provider_that_could_not_wait() -> None:
-    """Seed 90310: the barrier was not repeated any more, and nothing else looked at it."""
+    """The barrier is no longer repeated, so its end cannot cause the recheck."""
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     systemctl(world, "b", "start", "web")
     behave(world, "web", stuck=1000)
@@ -415,7 +415,7 @@ def test_a_unit_that_survived_its_stop_is_up_again_if_its_node_missed_the_provid
 
 @pytest.mark.parametrize("node", "ab")
 def test_a_restart_whose_stop_fails_does_not_hold_up_the_earlier_unit_that_goes_with_it(node: str) -> None:
-    """Seed 12298: each waited for the other, the one to be down and the other one to be up again."""
+    """Otherwise each waits for the other: one for its stop, and the other for its start."""
     world = cluster(on("db", node), on("web", "a", after="db", propagates_stop_to="db"))
     systemctl(world, "a", "start", "db")
     systemctl(world, "a", "start", "web")

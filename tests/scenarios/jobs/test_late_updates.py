@@ -206,7 +206,7 @@ def refused_provider(seed: int = 0) -> CheckedWorld:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_a_start_that_fails_with_its_await_does_not_count_as_canceled(seed: int) -> None:
-    """Seed 1599: the unit stays wanted, as it does when the gate's request arrives first."""
+    """The unit stays wanted, as it does when the gate's request arrives first."""
     world = refused_provider(seed)
     world.run(3 * SEC)
     assert row(world, "web").is_wanted
@@ -239,7 +239,7 @@ def test_a_unit_found_up_with_a_revoked_grant_is_not_published_as_ready(seed: in
 
 @pytest.mark.parametrize(("away", "restart", "then"), [(1, 300 * MSEC, "active"), (40, None, "failed")])
 def test_a_node_s_observations_reach_the_log_in_order(away: int, restart: int | None, then: str) -> None:
-    """Seed 60645: what it could not tell in time came after what it saw later, and stayed.
+    """An observation that is delayed must not overwrite a later one.
 
     After half a minute a proposal is given up; what it said is told anew.
     """
@@ -312,7 +312,7 @@ def test_one_await_is_stale_though_the_job_of_its_mirror_shows_late() -> None:
 
 
 def test_two_barriers_of_units_without_a_hold_may_end_with_one_update() -> None:
-    """Seed 84692: the end of the first has the second looked at, which is next in the list anyway."""
+    """The end of the first barrier rechecks the second, which is also next in the list."""
     world = cluster(on("db", "a"), on("disk", "a"), on("web", "a", requires="db disk", after="db disk"))
     systemctl(world, "a", "start", "web")
     behave(world, "web", linger_usec=3 * SEC)

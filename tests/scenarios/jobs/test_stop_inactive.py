@@ -100,7 +100,7 @@ def test_it_needs_no_agent(instances: int, verb: str, place: str) -> None:
 
 @BOTH
 def test_a_new_agent_does_not_take_the_target_for_a_unit_that_it_holds(instances: int) -> None:
-    """Seed 1913: the watchdog stayed armed, and reset a node without units when the quorum was lost."""
+    """Otherwise the watchdog stays armed, and a loss of the quorum resets a node without units."""
     world = waiting(instances)
     world.run(SEC)
     world["c"].kill_agent()

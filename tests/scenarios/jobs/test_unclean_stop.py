@@ -105,7 +105,7 @@ def test_an_old_failure_does_not_count_for_a_start_that_never_began() -> None:
 
 
 def test_a_provider_that_a_new_agent_finds_stopping_was_not_skipped() -> None:
-    """Seed 27013: no signal had shown it up, and what requires a unit that is skipped starts."""
+    """No signal has shown it as up, and the dependents of a skipped unit would start."""
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     world.run(3 * SEC)
     behave(world, "db", start_usec=2 * SEC, stop_usec=2 * SEC)

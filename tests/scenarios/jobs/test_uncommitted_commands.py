@@ -218,7 +218,7 @@ def test_a_gate_that_never_asks_does_not_hold_up_a_stop_on_lease_expiry() -> Non
 
 
 def test_a_stop_that_another_node_s_request_supersedes_is_no_exit() -> None:
-    """Seed 38211: the unit counted as finished, and what required it went on without it."""
+    """If the unit counted as finished, its dependents would continue without it."""
     world = cluster(on("web", "c"), on("front", "b", requires="web", after="web"))
     systemctl(world, "c", "start", "web")
     world.run(SEC)
@@ -234,7 +234,7 @@ def test_a_stop_that_another_node_s_request_supersedes_is_no_exit() -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_start_that_is_stopped_past_its_gate_was_not_skipped(seed: int) -> None:
-    """Seed 44300: it counted as done, and its dependent started. The request is for the other unit."""
+    """If it counted as done, its dependent would start. The request is for the other unit."""
     db = on("db", "b", after="disk")
     world = cluster(db, on("web", "c", requires="db", after="db"), on("other", "b"), seed=seed)
     systemctl(world, "b", "start", "other")  # the watchdog is armed, so the gate opens with the grant

@@ -63,7 +63,7 @@ def test_a_claim_starts_one_instance_and_is_no_start_request() -> None:
 @CONFLICT_KINDS
 @pytest.mark.parametrize("has_run", [False, True])
 def test_a_node_that_is_cut_off_starts_no_instance(instances: int | None, has_run: bool) -> None:
-    """Seed 67621: the node did not know that the conflicting unit was running."""
+    """The node does not know that the conflicting unit runs."""
     world = conflicts(instances)
     if has_run:
         synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
@@ -252,7 +252,7 @@ BEFORE = pytest.mark.parametrize("before", ["as it is", "changed", "granted"])
 
 @BEFORE
 def test_the_end_of_a_lease_proves_nothing_of_an_instance_that_has_lost_its_annotation(before: str) -> None:
-    """Seed 42932: no watchdog is armed for it."""
+    """No watchdog is armed for it."""
     world = runs_without_its_annotation(before)
     cut_off(world, "c")
     world.systemctl("a", "start", u("web"))

@@ -213,7 +213,7 @@ def test_an_upheld_instance_that_went_down_with_its_group_waits_for_that() -> No
 
 @pytest.mark.parametrize("key", ["binds_to", "requires"])
 def test_an_instance_that_becomes_the_last_while_its_stop_waits_goes_after_its_dependent(key: str) -> None:
-    """Seed 23365: its own node had answered at once, for the other instance was to carry the dependent."""
+    """Its own node answers at once, because the other instance is expected to serve the dependent."""
     web = on("web", "b", after="db", **{key: "db"})
     world = cluster(on("db", "a", "b", instances=None, failure_limit=0), web)
     systemctl(world, "b", "start", "web")

@@ -160,7 +160,7 @@ def test_a_bound_unit_is_taken_along_when_its_forgotten_provider_is_taken_over()
 
 
 def test_a_unit_that_has_lost_its_annotation_goes_down_after_its_dependents() -> None:
-    """Seed 39356: its hold is still up, but nothing orders the two any more."""
+    """Its hold is still up, but nothing orders the two any more."""
     disk, db = on("disk", "c"), on("db", "a", requires="disk", after="disk")
     web = on("web", "b", requires="db", after="db")
     world = cluster(disk, db, web)

@@ -181,7 +181,7 @@ def test_a_drain(db: UnitSpec) -> None:
 
 
 def test_nothing_waits_for_a_role_whose_only_node_has_lost_its_instance() -> None:
-    """Seed 70562: a unit that is only ordered after it waited forever."""
+    """A unit that is only ordered after the role would wait for ever."""
     primary = spec("db-primary", colocate_with="db", requires="db", after="db", nodes="b")
     world = cluster(PER_NODE, primary, spec("report", after="db-primary", nodes="c"))
     behave(world, "db", "b", failures=1000)

@@ -133,7 +133,7 @@ def test_from_exclusive_to_per_node_and_back_restarts_nothing() -> None:
 
 
 def test_a_provider_is_up_for_others_also_when_its_number_is_not_limited_any_more() -> None:
-    """Seed 65227: its grant was gone, and the other nodes kept the readiness reported under that grant."""
+    """Its grant ends, but the other nodes have readiness that was reported under that grant."""
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     systemctl(world, "a", "start", "db")
     annotate(world, on("db", "a", instances=None))
@@ -162,7 +162,7 @@ def test_an_annotation_that_was_taken_back_makes_no_rogue(gap: int) -> None:
 
 
 def test_a_copy_is_not_forgotten_whose_grant_goes_while_its_annotation_is_on_the_way() -> None:
-    """Seed 63541: for a moment it might run everywhere, and nobody had a grant afterwards."""
+    """For a moment it may run everywhere, and afterwards no node has a grant."""
     world = cluster(spec("db"))
     leader = world.leader()
     assert leader is not None
@@ -195,7 +195,7 @@ def limit_while_away(world: CheckedWorld, node: str) -> None:
 
 
 def test_an_unreported_start_is_not_made_for_the_sake_of_a_limit() -> None:
-    """Seed 21616: its grant was lost with the limit, and made again when that came back."""
+    """Its grant ends with the limit, and is made again when the limit returns."""
     world = cluster(spec("db", prefer="c:10"))
     world.run(3 * SEC)
     limited, free = (replace(world["c"].specs[u("db")], instances=number) for number in (1, None))
@@ -231,7 +231,7 @@ def test_a_copy_counts_that_was_started_on_an_unreachable_node() -> None:
 
 
 def test_a_copy_is_not_forgotten_for_a_report_that_is_older_than_the_limit() -> None:
-    """Seed 34888: that it was down in the middle of a restart got into the log long afterwards."""
+    """The report that it is down in the middle of a restart reaches the log long afterwards."""
     world = cluster(spec("db", instances=None))
     systemctl(world, "c", "start", "db")
     world.run(3 * SEC)
@@ -328,7 +328,7 @@ def test_the_end_of_a_lease_proves_nothing_of_a_unit_that_needed_none(restarted:
 
 
 def test_a_node_starts_nothing_before_the_others_know_its_limit() -> None:
-    """Seed 52838: it was lowered between the grant and the start."""
+    """The limit is lowered between the grant and the start."""
     world = cluster(spec("db", instances=2))
     world.run(3 * SEC)
     world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
@@ -427,7 +427,7 @@ def test_a_copy_that_ran_on_without_a_watchdog_is_granted_when_it_is_reported() 
 
 @pytest.mark.parametrize("instances", [2, None])
 def test_a_lost_holder_keeps_its_limit_until_it_is_proved_to_be_off(instances: int | None) -> None:
-    """Seed 15247: with its voice went the limit, and copies were started beside the one that it had."""
+    """If the limit ended with the node's annotation, other copies would start beside its own."""
     one = spec("db", prefer="c:10")
     world = cluster(one)
     world.run(3 * SEC)
@@ -450,7 +450,7 @@ def half_rolled_out() -> CheckedWorld:
 
 
 def test_a_holder_whose_agent_is_stopped_keeps_its_limit() -> None:
-    """Seed 53561: with its voice went the limit, and a second copy was started."""
+    """If the limit ended with the node's annotation, a second copy would start."""
     world = half_rolled_out()
     world["c"].stop_agent()
     world.run(10 * SEC)

@@ -94,7 +94,7 @@ def test_a_reload_is_passed_on(nodes: str) -> None:
 
 
 def test_a_start_for_all_nodes_is_not_lost_on_one_that_reads() -> None:
-    """Seed 70562: the new agent counted a request committed after its own start as carried out."""
+    """The new agent must not count a request as carried out that was committed after its start."""
     world = cluster(spec("cache", instances=None))
     kill_agents(world, "b")
     synodctl(world, "a", StartUnits(unit=u("cache"), is_waiting=False))

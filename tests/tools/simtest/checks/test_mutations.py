@@ -180,7 +180,7 @@ def test_an_engine_that_acts_on_the_replay_is_caught(monkeypatch: Patch) -> None
 
 
 def test_a_stop_cannot_wait_for_the_news_of_an_instance_that_has_just_lost_its_power() -> None:
-    """Seed 63132: the instance that stops has come up after the loss of the other one."""
+    """The instance that stops has come up after the loss of the other one."""
     world = cluster(on("db", "a", "b", instances=None), on("web", "c", requires="db", after="db"))
     world.run(3 * SEC)
     systemctl(world, "c", "start", "web")
@@ -208,7 +208,7 @@ def test_a_node_that_is_cut_off_cannot_know_of_a_stop_that_has_passed_its_barrie
 
 
 def test_a_gate_may_open_beside_an_earlier_start_of_the_same_node(monkeypatch: Patch) -> None:
-    """Seed 87821: PID 1 orders the two."""
+    """PID 1 orders the two."""
     waits_for_no_earlier_start(monkeypatch)
     world = cluster(on("db", "a"), on("web", "a", after="db"))
     behave(world, "db", start_usec=SEC)
@@ -221,7 +221,7 @@ def test_a_gate_may_open_beside_an_earlier_start_of_the_same_node(monkeypatch: P
 
 
 def test_no_start_waits_for_an_earlier_one_that_goes_down_with_another() -> None:
-    """Seed 68562: on one node the stop job would have taken the place of that start."""
+    """On one node, the stop job would take the place of that start."""
     db, web = on("db", "a", stop_propagated_from="disk"), on("web", "b", after="db", instances=None)
     world = cluster(on("disk", "c"), db, web)
     behave(world, "db", start_usec=2 * SEC)
