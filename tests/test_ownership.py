@@ -5,8 +5,6 @@ import ast
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
-import pytest
-
 from tests.paths import SRC
 
 ENGINE = SRC / "synod/engine"
@@ -29,6 +27,20 @@ MUTATORS = {
 }
 PROPERTY_SETTERS = {"self.log_core.avoids_leading", "self._raft.avoids_leading"}
 """Exceptions: these assignments call a setter in the interface of the log."""
+FOREIGN_WRITES = (
+    "self._view.is_leaving = True",
+    "view.is_leaving, other = True, 0",
+    "self._view.job += 1",
+    "del self._barriers.stopped_by[unit]",
+    "self._view.detours[node][relay] = None",
+    "self._view.detours.get(node, {}).pop(relay)",
+    "view.open_gates.update(found)",
+    "table = view.open_gates if flag else self._own; table[unit] = 1",
+    "table = view.open_gates; table |= found",
+    "self._open = view.open_gates\ndef close(self): self._open.clear()",
+    "pass\n    for table in (self._own, view.stop_failed): table.pop(unit)",
+)
+OWN_WRITES = ("self._own[unit] = view.now", "record.job = 1", "table = dict(view.open_gates); table.clear()")
 
 
 def record_fields(source: str) -> set[str]:
@@ -112,44 +124,18 @@ def setters_with_several_callers(modules: Mapping[str, str]) -> dict[str, set[st
     return {name: found for name, found in callers.items() if len(found) > 1}
 
 
-@pytest.mark.parametrize("module", MODULES)
-def test_no_component_writes_the_attributes_of_another(module: str) -> None:
-    fields = record_fields(MODULES[module])
-    assert foreign_writes(MODULES[module], fields) - PROPERTY_SETTERS == set()
+def test_each_field_has_one_owner() -> None:
+    # The examples show that the search still finds what it should, and nothing else.
+    examples = (*FOREIGN_WRITES, *OWN_WRITES)
+    found = [one for one in examples if foreign_writes(f"def method(self):\n    {one}", {"job"})]
+    assert found == list(FOREIGN_WRITES)
+    two_callers = {"a.py": "view.set_booted()", "b.py": "self._view.set_booted()"}
+    assert setters_with_several_callers(two_callers) == {"set_booted": {"a.py", "b.py"}}
 
-
-def test_each_setter_has_one_calling_module() -> None:
+    writes = [
+        f"{module}: {target}"
+        for module, source in MODULES.items()
+        for target in sorted(foreign_writes(source, record_fields(source)) - PROPERTY_SETTERS)
+    ]
+    assert writes == []
     assert setters_with_several_callers(MODULES) == {}
-
-
-@pytest.mark.parametrize(
-    "statement",
-    [
-        "self._view.is_leaving = True",
-        "view.is_leaving, other = True, 0",
-        "self._view.job += 1",
-        "del self._barriers.stopped_by[unit]",
-        "self._view.detours[node][relay] = None",
-        "self._view.detours.get(node, {}).pop(relay)",
-        "view.open_gates.update(found)",
-        "table = view.open_gates if flag else self._own; table[unit] = 1",
-        "table = view.open_gates; table |= found",
-        "self._open = view.open_gates\ndef close(self): self._open.clear()",
-        "pass\n    for table in (self._own, view.stop_failed): table.pop(unit)",
-    ],
-)
-def test_a_foreign_write_is_found(statement: str) -> None:
-    assert foreign_writes(f"def method(self):\n    {statement}", {"job"})
-
-
-@pytest.mark.parametrize(
-    "statement",
-    ["self._own[unit] = view.now", "record.job = 1", "table = dict(view.open_gates); table.clear()"],
-)
-def test_a_write_to_own_state_is_allowed(statement: str) -> None:
-    assert not foreign_writes(f"def method(self):\n    {statement}", {"job"})
-
-
-def test_a_second_caller_of_a_setter_is_found() -> None:
-    modules = {"a.py": "view.set_booted()", "b.py": "self._view.set_booted()"}
-    assert setters_with_several_callers(modules) == {"set_booted": {"a.py", "b.py"}}
