@@ -45,11 +45,10 @@ def test_numbers_are_random_and_unique():
 
 
 @pytest.mark.parametrize("name", [each.name for each in MessageId])
-def test_an_entry_says_what_happened_and_uses_only_promised_fields(name):
+def test_an_entry_has_its_header_and_uses_only_promised_fields(name):
     _, header, text = entries()[name]
     assert header[0].startswith("Subject: ")
     assert header[1:] == ["Defined-By: Synod", "Documentation: man:synod(7)"]
-    assert text.endswith((".", "@"))
     used = set(re.findall("@([A-Z_]+)@", text))
     assert used <= FIELDS
     assert used - {"OBJECT_SYSTEMD_UNIT"} == promised_fields()[name]

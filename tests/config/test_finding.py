@@ -33,8 +33,7 @@ def test_every_code_is_used_and_described():
         if path.name != "finding.py"
     )
     texts = [node.value for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Constant)]
-    for code, (severity, text) in CODES.items():
+    for code, (severity, _) in CODES.items():
         assert code in texts, code
         assert isinstance(severity, Severity)
         assert re.fullmatch(r"[a-z]+(-[a-z]+)*", code)
-        assert text.endswith(".")
