@@ -77,6 +77,7 @@ def test_all_agents_killed_at_once_touch_no_unit(running: Cluster) -> None:
         check_stop_and_start(running)
 
 
+@DEFAULT_LEASE
 @pytest.mark.parametrize("victim", NODES)
 def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
@@ -189,6 +190,7 @@ def test_a_job_of_a_gate_that_is_no_start_has_the_provider_loaded_and_nothing_el
         assert cluster.active("first.service") == cluster.active("second.service") == []
 
 
+@DEFAULT_LEASE
 @pytest.mark.parametrize("victim", NODES[:2])
 def test_an_agent_is_killed_in_the_middle_of_a_barrier(running: Cluster, victim: str) -> None:
     with running.drop_in("node2", "web.service", SLOW_STOP):
@@ -208,6 +210,7 @@ def test_an_agent_is_killed_in_the_middle_of_a_barrier(running: Cluster, victim:
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
 
 
+@DEFAULT_LEASE
 def test_a_hung_agent_is_restarted_and_touches_no_unit(running: Cluster) -> None:
     with running.drop_in("node2", "synod.service", "[Service]\nWatchdogSec=1\n"):
         running.ok("node2", "systemctl", "restart", "synod.service")
