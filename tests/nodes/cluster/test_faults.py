@@ -363,6 +363,7 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
     assert running.ok("node1", "cat", "/proc/sys/kernel/random/boot_id") == boot
 
 
+@pytest.mark.core
 def test_the_stop_of_a_provider_without_power_stops_what_requires_it(running: Cluster) -> None:
     running.lab.kill("node1")
     running.wait(lambda: running.states()["node1"] != "online", "node1 is missed")

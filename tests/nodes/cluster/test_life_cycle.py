@@ -120,6 +120,7 @@ def test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back(cluste
         assert cluster.active("early.service") == []
 
 
+@pytest.mark.core
 def test_a_boot_without_a_quorum_finishes_and_undoes_no_stop(cluster: Cluster) -> None:
     """Nothing is ordered after the await for cache, so it calls when multi-user.target has been reached."""
     late = {"synod-await@.service.d/late.conf": "[Service]\nExecStartPre=/bin/sleep 2\n"}
@@ -317,6 +318,7 @@ def test_a_voter_leaves_and_another_votes_in_its_place(guest: Cluster) -> None:
 # The package
 
 
+@pytest.mark.core
 @BOTH_RELEASES
 def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
@@ -380,6 +382,7 @@ def test_isolate_keeps_the_agent_and_the_order(running: Cluster) -> None:
     assert running.active("db.service") == ["node1"]
 
 
+@pytest.mark.core
 def test_a_masked_unit_runs_elsewhere(cluster: Cluster) -> None:
     with cluster.units({"roam.service": f"[X-Synod]\nNodes=node1 node2\n{SERVICE}"}):
         cluster.ok("node3", "systemctl", "start", "roam.service")

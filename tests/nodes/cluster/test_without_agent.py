@@ -23,6 +23,7 @@ def documented_socket_unit() -> str:
     return textwrap.dedent(found[1])
 
 
+@pytest.mark.core
 @BOTH_RELEASES
 def test_synodctl_prints_the_local_state_of_annotated_units(running: Cluster) -> None:
     running.ok("node1", "systemctl", "stop", "synod.service")

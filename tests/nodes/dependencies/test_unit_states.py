@@ -27,6 +27,7 @@ def test_the_ends_of_an_instance_start_what_they_name(cluster: Cluster) -> None:
         assert "OnSuccess= is not supported" not in cluster.journal("node2", "-u", "synod.service")
 
 
+@pytest.mark.core
 @BOTH_RELEASES
 @pytest.mark.parametrize("instances", ["1", "all"])
 def test_a_restart_counts_as_its_stop_has_gone(cluster: Cluster, instances: str) -> None:
@@ -50,6 +51,7 @@ def test_a_restart_counts_as_its_stop_has_gone(cluster: Cluster, instances: str)
             cluster.ok("node2", "touch", "/run/clean-end")
 
 
+@pytest.mark.core
 def test_a_command_for_a_target_that_is_up_brings_back_what_it_wants(cluster: Cluster) -> None:
     units = {
         "whole.target": "[X-Synod]\nNodes=node1\nWants=piece.service\n",
@@ -79,6 +81,7 @@ def test_what_is_bound_can_be_started_after_its_provider_has_failed(cluster: Clu
         assert [cluster.active(name) for name in units] == [["node1"], ["node2"]]
 
 
+@pytest.mark.core
 def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 0.7\n"
     part = f"[X-Synod]\nNodes=node2\nPartOf=each.service\nAfter=each.service\n{SERVICE}"

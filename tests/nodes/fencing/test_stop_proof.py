@@ -59,7 +59,10 @@ def test_a_failed_start_is_undone_before_another_node_tries(cluster: Cluster, ke
 @BOTH_RELEASES
 @pytest.mark.parametrize(
     "lines",
-    [(f"ExecStop={DEMOTE}",), (f"ExecStopPost={DEMOTE}", "TemporaryFileSystem=/mnt")],
+    [
+        pytest.param((f"ExecStop={DEMOTE}",), marks=pytest.mark.core),
+        (f"ExecStopPost={DEMOTE}", "TemporaryFileSystem=/mnt"),
+    ],
     ids=["recorded by PID 1", "recorded by the agent"],
 )
 def test_only_a_command_that_names_the_unit_ends_a_failed_stop(

@@ -81,6 +81,7 @@ def drop(cluster: Cluster, *names: str) -> None:
             cluster.run(node, "synodctl", "reset-failed", "--force", unit)
 
 
+@pytest.mark.core
 def test_the_node_is_reset_without_the_agent_pid_1_or_room_in_run(booted: Cluster) -> None:
     start(booted, "db")
     booted.ok(HOME, "systemctl", "service-watchdogs", "no")
@@ -174,6 +175,7 @@ def test_the_deadline_outlasts_the_process(booted: Cluster) -> None:
     drop(booted, "db")
 
 
+@pytest.mark.core
 def test_services_that_ignore_sigterm_are_killed_and_the_node_stays_up(booted: Cluster) -> None:
     names = ("volume", "deaf", "asked")
     start(booted, *names)

@@ -242,6 +242,7 @@ def test_a_start_that_is_skipped_is_no_failure_though_the_last_run_was(cluster: 
         cluster.ok("node2", "rm", "/run/once")
 
 
+@pytest.mark.core
 @BOTH_RELEASES
 def test_an_automatic_restart_waits_for_what_it_comes_after(cluster: Cluster) -> None:
     """Its gate is closed: since systemd 254 a Restart= does not look at ConditionPathExists=."""

@@ -12,7 +12,7 @@ SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 NOT_ON_NODE1 = "ExecStartPre=/usr/bin/test %H != node1\n[X-Synod]\nPrefer=node1:100\n"
 
 
-@pytest.mark.parametrize("unit", ["fresh.service", "fresh@a.service"])
+@pytest.mark.parametrize("unit", [pytest.param("fresh.service", marks=pytest.mark.core), "fresh@a.service"])
 def test_a_start_may_directly_follow_a_single_reload(cluster: Cluster, unit: str) -> None:
     file = unit.replace("@a", "@")
     script = f"echo '[X-Synod]' >>/etc/systemd/system/{file}; systemctl daemon-reload; systemctl start $0"

@@ -15,6 +15,7 @@ KILL = "kill -9 $(systemctl show -p MainPID --value {})"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
 
 
+@pytest.mark.core
 @pytest.mark.smoke
 @BOTH_RELEASES
 def test_start_on_a_third_node_starts_the_provider_first(cluster: Cluster) -> None:
@@ -72,6 +73,7 @@ def test_starting_twice_restarts_nothing(running: Cluster) -> None:
     assert before == (running.invocation("node1", "db.service"), running.invocation("node2", "web.service"))
 
 
+@pytest.mark.core
 @pytest.mark.smoke
 @BOTH_RELEASES
 def test_stop_of_the_provider_stops_the_dependent_first(running: Cluster) -> None:
@@ -80,6 +82,7 @@ def test_stop_of_the_provider_stops_the_dependent_first(running: Cluster) -> Non
     assert running.last("node2", "web.service", STOPPED) <= running.last("node1", "db.service", STOPPING)
 
 
+@pytest.mark.core
 @pytest.mark.smoke
 @BOTH_RELEASES
 def test_restart_of_the_provider(running: Cluster) -> None:

@@ -102,6 +102,7 @@ def test_lintian_finds_no_error(deb: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.core
 @ON_BOTH_RELEASES
 def test_files_are_in_their_conventional_places_and_the_node_is_healthy(lab: Lab) -> None:
     assert shell(lab, f"ls -d {' '.join(PLACES)}").stdout.split() == sorted(PLACES)
@@ -240,6 +241,7 @@ def test_removal_is_refused_while_a_unit_needs_the_package_for_its_stop(lab: Lab
     shell(lab, f"test -e /run/flag && systemctl stop {unit} && test ! -e /run/flag")
 
 
+@pytest.mark.core
 @ON_BOTH_RELEASES
 def test_removal_stops_the_agent_and_purge_forgets_everything(lab: Lab) -> None:
     check = "synod-health@dbus.service.service"
