@@ -31,6 +31,10 @@ BuildRequires:  systemd-rpm-macros
 
 Requires:       dbus
 Requires:       python3-synod = %{version}-%{release}
+# The extra "agent" of pyproject.toml. rpm generates dependencies only for the libraries outside the extras.
+Requires:       python3dist(cryptography) >= 38
+Requires:       python3dist(h11) >= 0.14
+Requires:       python3dist(pyroute2) >= 0.7
 Requires:       synod-fence = %{version}-%{release}
 Requires:       systemd >= 252
 Requires(post): systemd
@@ -65,6 +69,7 @@ package. It also works without that agent.
 
 %package -n python3-synod
 Summary:        Python modules and client library of Synod
+Requires:       python3dist(pystemd) >= 0.11
 
 %description -n python3-synod
 With the library synod.client, applications query a Synod cluster, take locks,

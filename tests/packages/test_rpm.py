@@ -4,6 +4,7 @@
 import re
 import shutil
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -81,6 +82,12 @@ def test_an_upgrade_restarts_what_it_restarts_on_debian(
 
     on_debian = restarted(run("dpkg-deb", "--info", debs[name], "postinst"))
     assert set() < on_debian <= restarted(run("rpm", "-qp", "--scripts", rpms[name]))
+
+
+def test_the_agent_gets_the_libraries_for_which_rpm_generates_no_dependency(rpms: dict[str, Path]) -> None:
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    required = run("rpm", "-qp", "--requires", rpms["synod"], rpms["python3-synod"]).splitlines()
+    assert {"python3dist({}) >= {}".format(*one.split(">=")) for one in extras["agent"]} <= set(required)
 
 
 def test_rpmlint_finds_no_error_and_no_new_warning(rpms: dict[str, Path]) -> None:
