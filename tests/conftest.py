@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.virtual_clock import VirtualClockLoop
 
-pytest_plugins = ["tests.tiers", "tests.results"]
+pytest_plugins = ["tests.results", "tests.tiers"]
 
 YOUNG_MAX: Final = 50_000
 """New objects between two garbage collections. Most objects of a simulated cluster live until its end."""

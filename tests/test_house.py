@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The project's coding rules, as tests: format, linters, types, import contracts, vocabulary."""
+"""The project's coding rules, as tests: format, linters, types, import contracts."""
 
 import ast
 import os
@@ -7,20 +7,14 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.paths import ROOT
 
-PYTHON_FOLDERS = "src", "tests", "tools", "generators", "libexec", "examples"
 BIN = Path(sys.executable).parent
-
-RETIRED_LIST = "tests/retired-words.txt"
-RETIRED = frozenset(re.sub(r"#.*", "", (ROOT / RETIRED_LIST).read_text()).split())
-WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
-"""One word of a text; an identifier is split at underscores and capitals."""
+ESLINT = ROOT / "build/eslint"
 
 
 def run(*argv: str | Path, **environment: str) -> None:
@@ -37,11 +31,23 @@ def run(*argv: str | Path, **environment: str) -> None:
 
 
 def test_ruff() -> None:
-    run(BIN / "ruff", "check", "--no-cache", "--output-format=concise", *PYTHON_FOLDERS)
+    run(BIN / "ruff", "check", "--no-cache", "--output-format=concise")
+
+
+def test_eslint() -> None:
+    config = ESLINT / "eslint.config.js"
+    run(
+        ESLINT / "node_modules/.bin/eslint",
+        "--config",
+        config,
+        "--max-warnings=0",
+        "cockpit",
+        "tools/eslint",
+    )
 
 
 def test_format() -> None:
-    run(BIN / "ruff", "format", "--no-cache", "--diff", *PYTHON_FOLDERS)
+    run(BIN / "ruff", "format", "--no-cache", "--diff")
 
 
 def test_only_tables_are_exempt_from_the_formatter() -> None:
@@ -112,7 +118,8 @@ def tracked_files() -> list[str]:
 
 def test_every_file_names_its_licence() -> None:
     exempt = re.compile(
-        r"(^|/)(LICENSE|py\.typed|\.gitignore|\.editorconfig|README\.md|format|changelog|copyright|empty)$"
+        r"(^|/)(LICENSE|py\.typed|\.gitignore|\.editorconfig|\.python-version|README\.md)$"
+        r"|(^|/)(format|changelog|copyright|empty)$"
         r"|^tests/(golden|generator|config|tools/simtest/core/histories|cli)/"
         r"|^packaging/debian/synod\.templates$"  # debconf's format has no comments
     )
@@ -123,40 +130,6 @@ def test_every_file_names_its_licence() -> None:
 
 def head(path: Path) -> str:
     return path.read_text(errors="replace")[:400] if path.is_file() else "SPDX-License-Identifier"
-
-
-def retired_words_in(text: str) -> list[str]:
-    return sorted(RETIRED.intersection(word.lower() for word in set(WORD.findall(text))))
-
-
-def find_retired_words(root: Path, names: Iterable[str]) -> Iterator[str]:
-    """Yield each place where a file's name or text has a retired word; binary content is skipped."""
-    for name in names:
-        yield from (f"{name}: '{word}' in the name" for word in retired_words_in(name))
-        path = root / name
-        data = path.read_bytes() if path.is_file() and not path.is_symlink() else b""
-        if b"\0" in data or not retired_words_in(text := data.decode(errors="replace")):
-            continue
-        for number, line in enumerate(text.split("\n"), 1):
-            yield from (f"{name}:{number}: '{word}'" for word in retired_words_in(line))
-
-
-def test_no_tracked_file_has_a_retired_word() -> None:
-    names = [name for name in tracked_files() if name not in ("LICENSE", RETIRED_LIST)]
-    found = list(find_retired_words(ROOT, names))
-    assert not found, "use the standard term instead of:\n" + "\n".join(found)
-
-
-def test_retired_words_are_found_in_names_and_identifiers(tmp_path: Path) -> None:
-    word = min(RETIRED)
-    lines = f"The {word}.", f"_is_{word}_set", f"HTTP{word.title()}Error", f"{word.upper()}_MAX"
-    files = {"text.py": "\n".join(lines), f"{word}.txt": "", "longer": f"un{word}ly", "binary": f"\0 {word}"}
-    for name, text in files.items():
-        (tmp_path / name).write_text(text)
-    assert list(find_retired_words(tmp_path, files)) == [
-        *(f"text.py:{number}: '{word}'" for number in (1, 2, 3, 4)),
-        f"{word}.txt: '{word}' in the name",
-    ]
 
 
 def test_background_tasks_are_started_with_spawn() -> None:

@@ -30,7 +30,7 @@ def test_the_readme_quotes_the_tutorial_and_the_measurements() -> None:
 
 @pytest.mark.sweep(keep=0)
 def test_it_builds_with_links_and_a_search_index(tmp_path: Path) -> None:
-    subprocess.run(("make", "-s", "docs", f"BUILD={tmp_path}"), cwd=ROOT, check=True, timeout=600)
+    subprocess.run(("make", "-s", "docs", f"SITE={tmp_path}"), cwd=ROOT, check=True, timeout=600)
     site = tmp_path / "docs"
     page = (site / "man/synodctl.1.html").read_text()
     assert "<title>synodctl(1) " in page

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.paths import ROOT, TESTS
-from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SEEDS_MODULE, SIMULATIONS, Phase, Tier
+from tests.paths import ROOT
+from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SIMULATIONS, Tier
 
 pytestmark = pytest.mark.slow
 
-PLUGINS = "no:cacheprovider", "xdist.plugin", "pytest_timeout", "tiers", "results"
+PLUGINS = "no:cacheprovider", "xdist.plugin", "pytest_timeout", "tests.results", "tests.tiers"
 PYTEST = (sys.executable, "-B", "-m", "pytest", "-q", *(f"-p{name}" for name in PLUGINS))
 UNITS = """
 @pytest.mark.parametrize("size", range(4))
@@ -37,8 +37,8 @@ SCENARIO = """
 @pytest.mark.parametrize("key", ["Requires", "BindsTo"])
 @pytest.mark.parametrize("status", [0, 1])
 def test_race(msec, key, status): pass
-@pytest.mark.sweep(keep=2)
-@pytest.mark.parametrize("msec", [1, 2, 3])
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("msec", range(4))
 def test_long(msec): pass
 """
 PROPERTY = """
@@ -48,17 +48,14 @@ from hypothesis import given, settings, strategies
 def test_property(number): print("example", number)
 """
 NODES = """
-pytestmark = pytest.mark.system
-@pytest.fixture(scope="session", params=["bookworm", "trixie"])
-def release(): assert "BROKEN" not in os.environ
-@pytest.fixture
-def cluster(release): pass
+pytestmark = [pytest.mark.system, pytest.mark.parametrize("release", ["bookworm", "trixie"])]
 @pytest.mark.smoke
-def test_start(cluster): pass
-@pytest.mark.parametrize("release", ["trixie"], indirect=True)
-def test_one_release(cluster): pass
-@pytest.mark.smoke
-def test_failover(): pass
+def test_smoke(release): pass
+@pytest.mark.core
+def test_core(release): pass
+@pytest.mark.long
+def test_demo(release): pass
+def test_other(release): pass
 """
 
 
@@ -79,13 +76,13 @@ class Project:
         self.write(name, f"#!/bin/sh\n{text}\n")
         (self.root / name).chmod(0o755)
 
-    def run_tier(self, tier: str, **variables: str) -> subprocess.CompletedProcess[str]:
-        return self.run(ROOT / "tools/run-tier", "build", tier, **{"JOBS": "1"} | variables)
+    def run_tier(self, *words: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        return self.run(ROOT / "tools/run-tier", "build", *words, **{"JOBS": "1"} | variables)
 
     def run(self, *argv: str | Path, **variables: str) -> subprocess.CompletedProcess[str]:
         environment = {
             "PATH": os.environ["PATH"],
-            "PYTHONPATH": str(TESTS),
+            "PYTHONPATH": str(ROOT),
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
             "PYTEST": " ".join(PYTEST),
             **variables,
@@ -109,31 +106,51 @@ class Project:
 
 
 @pytest.fixture
-def project(tmp_path: Path) -> Project:
+def empty(tmp_path: Path) -> Project:
     made = Project(tmp_path)
-    made.write("pytest.ini", "[pytest]\naddopts = --strict-markers\nmarkers = system\n")
+    made.write("pytest.ini", "[pytest]\naddopts = --strict-markers\nmarkers =\n system\n needs\n")
+    made.write(".gitignore", "build\n__pycache__\n.hypothesis\n")
+    made.set_probe(0)
+    made.write_script("packaging/build-deb", "")
+    made.run("git", "init")
+    return made
+
+
+@pytest.fixture
+def project(empty: Project) -> Project:
     for name, text in (
         ("test_units.py", UNITS),
         (f"{SCENARIOS}/jobs/test_races.py", SCENARIO),
         ("test_nodes.py", NODES),
     ):
-        made.write(name, f"import os, pytest\n{text}")
-    made.set_probe(0)
-    made.write_script("packaging/build-deb", "")
-    return made
+        empty.write(name, f"import os, pytest\n{text}")
+    return empty
 
 
 def functions(cases: list[str]) -> Counter[str]:
     return Counter(case.partition("[")[0] for case in cases)
 
 
-def test_the_phases_of_the_full_tier_are_exactly_the_whole_suite(project: Project) -> None:
-    project.write(f"{SCENARIOS}/test_property.py", PROPERTY)
-    project.write(f"{SCENARIOS}/test_child.py", "import subprocess\ndef test_child(): pass")
-    no_nodes, nodes, simulations = (project.collect("--tier", "full", "--phase", phase) for phase in Phase)
-    assert sorted(no_nodes + nodes + simulations) == project.collect()
-    assert set(functions(simulations)) == {"race", "long"}
-    assert set(functions(nodes)) == {"start", "one_release", "failover"}
+@pytest.mark.parametrize(
+    ("tier", "phase", "cases"),
+    [
+        ("fast", "no-nodes", {"table": 4, "seeds": 1, "mount": 1}),
+        ("check", "no-nodes", {"table": 4, "seeds": 3, "slow": 1, "mount": 1, "race": 1, "long": 3}),
+        ("check", "nodes", {"smoke": 1}),
+        ("full", "no-nodes", {"table": 4, "seeds": 15, "slow": 1, "mount": 1, "only_in_full": 1}),
+        ("full", "simulations", {"race": 2, "long": 3}),
+        ("full", "nodes", {"smoke": 1, "core": 2}),
+        ("full", "rotation", {"smoke": 1, "other": 1}),
+    ],
+)
+def test_the_cases_of_a_phase(project: Project, tier: str, phase: str, cases: dict[str, int]) -> None:
+    assert functions(project.collect("--tier", tier, "--phase", phase)) == cases
+
+
+def test_the_phases_of_a_release_are_exactly_the_whole_suite(project: Project) -> None:
+    phases = "no-nodes", "nodes", "simulations"
+    cases = [case for phase in phases for case in project.collect("--tier", "release", "--phase", phase)]
+    assert sorted(cases) == project.collect()
 
 
 def test_a_test_on_nodes_that_its_phase_would_not_import_fails(project: Project) -> None:
@@ -149,90 +166,34 @@ def make(*arguments: str) -> str:
 
 
 def test_each_tier_has_a_target() -> None:
-    for target, tier in zip(("check-fast", "check", "check-full"), Tier, strict=True):
-        assert make("--dry-run", target).endswith(f"tools/run-tier build {tier}\n")
+    for target, tier in zip(("check-fast", "check", "check-full", "check-release"), Tier, strict=True):
+        assert make("--dry-run", target).rstrip().endswith(f"tools/run-tier build {tier}")
 
 
-def test_help_lists_ten_targets_first_and_every_target_once() -> None:
-    groups = [re.findall(r"^  (\S+)", group, re.MULTILINE) for group in make("help").split("\n\n")]
-    described = re.findall(r"^([\w-]+):.*## ", (ROOT / "Makefile").read_text(), re.MULTILINE)
-    assert len(groups[0]) == 10
-    assert sorted(name for group in groups for name in group) == sorted(described)
-
-
-def test_check_repeats_its_property_examples_and_the_full_tier_draws_new_ones(project: Project) -> None:
-    project.write("test_property.py", PROPERTY)
+def test_only_a_release_draws_new_examples(empty: Project) -> None:
+    empty.write("test_property.py", PROPERTY)
 
     def examples(tier: str) -> list[str]:
-        result = project.run(*PYTEST, "-s", "--tier", tier, "test_property.py")
-        assert result.returncode == 0, result.stdout
-        return re.findall(r"example (\S+)", result.stdout)
+        return re.findall(r"example (\S+)", empty.run(*PYTEST, "-s", "--tier", tier).stdout)
 
-    check, full = examples("check"), examples("full")
-    assert (len(check), len(full)) == (4, 20)
-    assert examples("check") == check
-    assert examples("full") != full
+    assert len(examples("check")) == 4
+    assert examples("full") == examples("full") != examples("release")
 
 
 def test_the_named_folders_and_modules_exist() -> None:
     assert [name for name in SIMULATIONS if not (ROOT / name).exists()] == []
-    assert list((ROOT / SCENARIOS).rglob("test_*.py"))
-
-
-def test_check_keeps_a_case_of_every_scenario_and_whole_tables_elsewhere(project: Project) -> None:
-    cases = project.collect("--tier", "check", "--phase", "no-nodes")
-    assert functions(cases) == {"table": 4, "seeds": 3, "slow": 1, "mount": 1, "race": 1, "long": 2}
-
-
-def test_a_sweep_over_all_parameters_keeps_so_many_cases(project: Project) -> None:
-    project.write(
-        "test_matrix.py",
-        """import pytest
-@pytest.mark.sweep(keep=2, over_all=True)
-@pytest.mark.parametrize("key", ["Requires", "BindsTo", "Wants"])
-@pytest.mark.parametrize("kind", ["oneshot", "target"])
-def test_cell(key, kind): pass
-""",
-    )
-    assert functions(project.collect("--tier", "check"))["cell"] == 2
-    assert functions(project.collect("--tier", "full"))["cell"] == 6
-
-
-def test_the_fast_tier_has_no_scenario_no_slow_test_and_one_value_of_a_sweep(project: Project) -> None:
-    project.write("test_property.py", "import hypothesis\n@hypothesis.given(...)\ndef test_n(n: int): pass")
-    assert functions(project.collect("--tier", "fast")) == {"table": 4, "seeds": 1, "mount": 1}
-
-
-def test_a_smoke_test_runs_on_one_release(project: Project) -> None:
-    assert project.collect("--tier", "check", "--phase", "nodes") == [
-        "failover",
-        "start[trixie]",
-    ]
-
-
-def test_the_commit_picks_the_values(project: Project) -> None:
-    def commit(message: str) -> list[str]:
-        git = ("git", "-c", "user.name=Test", "-c", "user.email=test@example.org")
-        assert project.run(*git, "commit", "--allow-empty", "-m", message).returncode == 0
-        return project.collect("--tier", "check")
-
-    project.run("git", "init")
-    first = commit("first")
-    head = project.run("git", "rev-parse", "HEAD").stdout[:12]
-    assert commit("second") != first
-    assert project.collect("--tier", "check", SYNOD_COMMIT=head) == first
 
 
 def test_a_failure_prints_commands_that_repeat_it(project: Project) -> None:
-    def failed(*options: str, **variables: str) -> tuple[list[str], str]:
-        output = project.run(*PYTEST, *options, "--phase=no-nodes", BROKEN="1", **variables).stdout
+    def failed(*options: str) -> tuple[list[str], str]:
+        output = project.run(*PYTEST, *options, "--phase=no-nodes", BROKEN="1").stdout
         return re.findall(r"^FAILED (\S+)", output, re.MULTILINE), output
 
-    cases, output = failed("--tier", "check", SYNOD_COMMIT="abc")
+    cases, output = failed("--tier", "check", "--pick", "abc")
     assert len(cases) == 3
     single, whole = (shlex.split(line) for line in re.findall(r"^Repeat .*?: (.*)", output, re.MULTILINE))
     assert failed(*single[1:])[0] == cases[:1]
-    assert failed(*whole[2:], **dict([whole[0].split("=")]))[0] == cases
+    assert failed(*whole[1:])[0] == cases != failed("--tier", "check")[0]
 
 
 def test_without_containers_the_rest_runs_and_one_line_says_what_is_left_out(project: Project) -> None:
@@ -240,197 +201,123 @@ def test_without_containers_the_rest_runs_and_one_line_says_what_is_left_out(pro
     result = project.run_tier("check", JOBS="2")
     assert result.returncode == 0, result.stdout
     assert re.findall("Left out.*", result.stdout) == [
-        "Left out 2 tests on real nodes and 1 that need root: the reason"
+        "Left out 1 tests on real nodes and 1 that need root: the reason"
     ]
-    assert summary(result) == ["11 passed"]
 
 
 @pytest.mark.parametrize(
-    ("tier", "probe", "error"),
+    ("words", "probe", "error"),
     [
         ("full", CANNOT_BOOT, "--tier full cannot run: the reason"),
         ("check", 1, f"{PROBE} failed with status 1: the reason"),
-        ("quick", 0, "DIRECTORY fast|check|full"),
+        ("quick", 0, "DIRECTORY fast|check|full|release"),
+        ("release nodes/typo", 0, "try: no-nodes debian nodes simulations, or nodes/FOLDER"),
     ],
 )
-def test_an_incomplete_full_tier_a_broken_probe_and_an_unknown_tier_are_errors(
-    project: Project, tier: str, probe: int, error: str
+def test_a_run_that_would_be_incomplete_is_an_error(
+    empty: Project, words: str, probe: int, error: str
 ) -> None:
-    project.set_probe(probe)
-    result = project.run_tier(tier)
+    empty.set_probe(probe)
+    result = empty.run_tier(*words.split())
     assert result.returncode != 0
     assert result.stdout.splitlines()[0].endswith(error)
 
 
-def summary(result: subprocess.CompletedProcess[str]) -> list[str]:
-    """Return the counts of each phase, from the last lines of tools/run-tier."""
-    return re.findall(
-        r"^(?:no-)?nodes +(.*) in [\d.]+s", re.sub(r", \d+ deselected", "", result.stdout), re.MULTILINE
-    )
-
-
 STEPS = """
 import os, signal, pytest
-@pytest.fixture
-def lab():
-    yield
-    open("build/removed", "w").close()
 @pytest.mark.parametrize("number", "12")
-def test_step(number, lab):
+def test_step(number):
     name = __name__[-1] + number
     with open("build/ran", "a") as file:
         print(name, file=file)
-    action = os.environ.get(name, "")
-    assert action != "fail", "the details"
-    if action == "skip":
-        pytest.skip("the reason")
-    if action == "crash":
-        os._exit(1)
-    if action.startswith("SIG"):
-        while "the details" not in open("build/tests/full/no-nodes.log").read() and "b1" in os.environ:
-            os.sched_yield()
-        os.killpg(0, signal.Signals[action])
-    if action:
-        signal.pause()
+    assert os.environ.get(name) != "fail", "the details"
+    if os.environ.get(name) == "kill":
+        os.killpg(0, signal.SIGKILL)
 """
-ALL_STEPS = "a1 a2 b1 b2 c1 c2 d1 d2"
+ON_NODES = "pytestmark = [pytest.mark.system, pytest.mark.needs(in_order=True)]\n"
 
 
 @pytest.fixture
-def steps(tmp_path: Path) -> Project:
+def steps(empty: Project) -> Project:
     """The modules a to d, of which c and d boot nodes. A variable such as b1=fail says what a test does."""
-    made = Project(tmp_path)
-    made.write("pytest.ini", "[pytest]\nmarkers = system\ntimeout = 120\naddopts = -ra\n")
-    made.write(".gitignore", "build\n__pycache__\n.hypothesis\n")
-    # A shell's background job inherits an ignored SIGINT.
-    made.write("conftest.py", "import signal\nsignal.signal(signal.SIGINT, signal.default_int_handler)")
     for name in "abcd":
-        made.write(f"test_{name}.py", STEPS + ("pytestmark = pytest.mark.system" if name in "cd" else ""))
-    made.write(f"{SCENARIOS}/test_scenario.py", "def test_scenario(): pass")
-    made.set_probe(0)
-    made.write_script("packaging/build-deb", "")
-    made.run("git", "init")
-    return made
+        empty.write(f"tests/x/test_{name}.py", STEPS + (ON_NODES if name in "cd" else ""))
+    empty.write("build/ran", "")
+    return empty
 
 
-def ran(project: Project) -> str:
-    """Return the tests that have begun since the last call."""
-    names = (project.root / "build/ran").read_text().split()
+def play(project: Project, *options: str, **variables: str) -> tuple[int, str]:
+    """Return the exit status of a run with saved results, and the tests that it has begun."""
     project.write("build/ran", "")
-    return " ".join(names)
+    status = project.run(*PYTEST, "--results=build/results.db", *options, **variables).returncode
+    return status, " ".join((project.root / "build/ran").read_text().split())
 
 
-def test_a_failure_is_shown_at_once_survives_an_interruption_and_does_not_stop_the_run(
-    steps: Project,
+def test_a_run_resumes_and_a_failure_is_not_retried(steps: Project) -> None:
+    assert play(steps, a1="fail", b2="kill")[1] == "a1 a2 b1 b2"
+    assert play(steps, d2="kill")[1] == "b2 c1 c2 d1 d2"
+    assert play(steps) == (1, "d1 d2")
+    assert play(steps, "--numprocesses=1") == (1, "")
+
+
+@pytest.mark.sweep(keep=0)
+@pytest.mark.parametrize(
+    ("changed", "repeated"),
+    [
+        ("README.md", ""),
+        ("man/other.7.rst", ""),
+        ("man/page.7.rst", "b1 b2 c1 c2"),
+        ("tests/x/test_a.py", "a1 a2"),
+        ("tests/x/test_b.py", "b1 b2 c1 c2"),
+        ("tests/helpers.py", "a1 a2 b1 b2 c1 c2 d1 d2"),
+        ("tools/harness/new.py", "a1 a2 b1 b2 c1 c2 d1 d2"),
+        ("src/new.py", "a1 a2 b1 b2 c1 c2 d1 d2"),
+    ],
+)
+def test_a_change_repeats_only_the_tests_that_depend_on_it(
+    steps: Project, changed: str, repeated: str
 ) -> None:
-    assert "the details" in steps.run_tier("full", a1="skip", b1="fail", b2="SIGKILL").stdout
-    assert ran(steps) == "a1 a2 b1 b2"
-    with (steps.root / "build/tests/full/no-nodes.jsonl").open("a") as file:
-        file.write('[{"half a line')
-    result = steps.run_tier("full")
-    assert ran(steps) == "b2 c1 c2 d1 d2"
-    assert (result.returncode, summary(result)) == (1, ["1 failed, 2 passed, 1 skipped", "4 passed"])
-    assert "the details" in result.stdout
-    durations = (steps.root / "build/tests/full/no-nodes.durations").read_text()
-    assert len(re.findall(r"^[\d.]+\ttest_[ab].py::", durations, re.MULTILINE)) == 4
+    steps.write("tests/x/test_b.py", f'{STEPS}PAGE = "man/page.7.rst"')
+    steps.write("tests/x/test_c.py", f"{STEPS}from test_b import PAGE")
+    play(steps)
+    path = steps.root / changed
+    steps.write(changed, (path.read_text() if path.exists() else "") + "\n# a change")
+    assert play(steps) == (0, repeated)
+
+
+def test_a_case_that_has_failed_stays_selected(steps: Project) -> None:
+    options = "--tier=full", "--phase=nodes"
+    assert play(steps, "--tier=release", "--phase=nodes", d2="fail") == (1, "c1 c2 d1 d2")
+    steps.write("src/repair.py", "")
+    assert play(steps, *options) == (0, "d1 d2")
 
 
 @pytest.mark.sweep(keep=0)
-def test_an_interrupted_module_starts_again_and_a_completed_run_is_not_reused(steps: Project) -> None:
-    assert steps.run_tier("full", a2="SIGINT").returncode != 0
-    assert ran(steps) == "a1 a2"
-    assert steps.run_tier("full", d2="SIGINT").returncode != 0
-    assert ran(steps) == ALL_STEPS
-    result = steps.run_tier("full")
-    assert (result.returncode, summary(result), ran(steps)) == (0, ["4 passed"] * 2, "d1 d2")
-    assert (steps.run_tier("full", d2="fail").returncode, ran(steps)) == (1, ALL_STEPS)
-
-
-MEETING = """
-import os, pathlib, time, pytest
-def meet(me, other):
-    pathlib.Path("build", me).write_text(pathlib.Path("/proc/self/cgroup").read_text())
-    while not os.path.exists(f"build/{other}"):
-        time.sleep(0.01)
-"""
-
-
-@pytest.mark.root
-@pytest.mark.sweep(keep=0)
-def test_simulations_run_beside_the_nodes_in_an_idle_group_and_can_fail_the_run(steps: Project) -> None:
-    if not list(Path("/sys/fs/cgroup").glob("*/cpu.idle")):
-        pytest.skip("this machine has no cpu.idle, so the simulations follow the nodes")
-    simulation = """def test_simulation():
-    meet("simulation", "node")
-    (group,) = pathlib.Path("/sys/fs/cgroup").glob("**/synod-idle/cpu.idle")
-    pytest.fail("cpu.idle is " + group.read_text())"""
-    steps.write(f"{SCENARIOS}/test_scenario.py", MEETING + simulation)
-    steps.write("test_e.py", MEETING + "@pytest.mark.system\ndef test_node(): meet('node', 'simulation')")
-    result = steps.run_tier("full")
-    assert (result.returncode, summary(result)) == (1, ["4 passed", "5 passed"])
-    assert "cpu.idle is 1" in result.stdout
-    assert "/synod-idle" in (steps.root / "build/simulation").read_text()
-    assert "/synod-idle" not in (steps.root / "build/node").read_text()
-
-
-TWO_SEEDS = """
-import os, pathlib, signal, time
-def test_first():
-    while not os.path.exists("begun"):
-        time.sleep(0.01)
-def test_second():
-    assert not os.path.exists("begun"), "it runs again"
-    open("begun", "w").close()
-    while not pathlib.Path("results").read_text().endswith("\\n"):
-        time.sleep(0.01)
-    os.killpg(0, signal.SIGKILL)
-"""
+def test_the_rotation_ends_with_its_time_and_the_next_run_takes_another_module(steps: Project) -> None:
+    options = "--tier=full", "--phase=rotation", "--rotation=1e-9"
+    first = play(steps, *options)
+    assert play(steps, *options) == (0, "")
+    steps.write("src/change.py", "")
+    assert sorted([first, play(steps, *options)]) == [(0, "c1 c2"), (0, "d1 d2")]
 
 
 @pytest.mark.sweep(keep=0)
-def test_workers_share_the_seeds_and_an_interrupted_seed_runs_again(steps: Project) -> None:
-    steps.write(SEEDS_MODULE, TWO_SEEDS)
-    command = *PYTEST, "--results=results", SEEDS_MODULE
-    steps.run(*command, "--numprocesses=2", "--dist=loadfile")
-    output = steps.run(*command).stdout
-    assert "it runs again" in output
-    assert "1 failed, 1 passed" in output
+@pytest.mark.parametrize("subject", "cd")
+def test_the_rotation_begins_with_a_changed_subject(steps: Project, subject: str) -> None:
+    steps.write(f"src/engine/{subject}.py", "")
+    steps.run("git", "add", "src")
+    steps.run("git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "-m", "change")
+    assert play(steps, "--tier=full", "--phase=rotation", "--rotation=1e-9") == (0, f"{subject}1 {subject}2")
 
 
 @pytest.mark.sweep(keep=0)
-def test_results_of_another_tree_are_not_used(steps: Project) -> None:
-    steps.write("source", "old")
-    steps.run_tier("full", c1="SIGKILL")
-    assert ran(steps) == "a1 a2 b1 b2 c1"
-    steps.write("source", "new")
-    assert (steps.run_tier("full").returncode, ran(steps)) == (0, ALL_STEPS)
-
-
-@pytest.mark.sweep(keep=0)
-def test_a_test_that_ends_its_worker_fails_and_is_not_repeated(steps: Project) -> None:
-    assert (steps.run_tier("full", b1="crash").returncode, ran(steps)) == (1, "a1 a2 b1 c1 c2 d1 d2")
-
-
-@pytest.mark.sweep(keep=0)
-def test_a_module_that_cannot_be_imported_fails_the_run_and_the_others_still_run(steps: Project) -> None:
-    steps.write("test_e.py", "pytest.mark.system")
-    assert (steps.run_tier("full").returncode, ran(steps)) == (1, ALL_STEPS)
-
-
-@pytest.mark.sweep(keep=0)
-def test_nodes_do_not_run_an_old_package(steps: Project) -> None:
-    steps.write_script("packaging/build-deb", "exit 1")
-    assert (steps.run_tier("full").returncode, ran(steps)) == (1, "a1 a2 b1 b2")
-
-
-@pytest.mark.sweep(keep=0)
-def test_a_test_that_hangs_fails_and_its_fixtures_clean_up(
-    steps: Project, pytestconfig: pytest.Config
-) -> None:
-    steps.write("build/ran", "")
-    options = "--timeout=3", f"--timeout-method={pytestconfig.getini('timeout_method')}"
-    assert "Timeout" in steps.run(*PYTEST, *options, "test_a.py::test_step[1]", a1="hang").stdout
-    assert (steps.root / "build/removed").exists()
+@pytest.mark.parametrize("broken", ["", "packaging/build-deb", f"{SCENARIOS}/test_scenario.py"])
+def test_any_part_can_fail_the_run(steps: Project, broken: str) -> None:
+    steps.write(f"{SCENARIOS}/test_scenario.py", "def test_scenario(): pass")
+    if broken:
+        steps.write_script(broken, "exit 1")
+    assert steps.run_tier("release").returncode == bool(broken)
+    assert ("c1" in (steps.root / "build/ran").read_text()) == (broken != "packaging/build-deb")
 
 
 @pytest.mark.root

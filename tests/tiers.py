@@ -5,13 +5,11 @@ Markers decide the tier of a test, except that the tests in SCENARIOS need none.
 that a run without ``--tier`` lacks.
 """
 
-import hashlib
 import math
-import os
 import shlex
 import subprocess
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from pathlib import Path
 from typing import Final
@@ -19,6 +17,10 @@ from typing import Final
 import pytest
 from hypothesis import settings
 from xdist.scheduler import LoadFileScheduling
+
+from tests.inputs import git
+from tests.results import SAVED, is_in_order
+from tests.rotation import Rotation, shuffled
 
 SCENARIOS: Final = "tests/scenarios"
 """The folder of the scenario tests, relative to pytest's root directory."""
@@ -41,6 +43,12 @@ CANNOT_BOOT: Final = 77
 SMOKE_RELEASE: Final = "trixie"
 EXAMPLES_DIVISOR: Final = 5
 """In the tier CHECK, a property test draws one in so many of its examples."""
+FULL_CASES_MIN: Final = 2
+"""The tier FULL runs at least so many cases of each sweep."""
+FULL_SEEDS_FACTOR: Final = 5
+"""Outside the scenarios, the tier FULL runs so many times the cases that CHECK runs of a sweep."""
+ROTATION_SEC: Final = 18 * 60
+"""What the other phases of the tier FULL leave of an hour, on two processors."""
 NODES_TIMEOUT_SEC: Final = 1800
 """Replaces the timeout of pyproject.toml for a test on nodes, which may build an image of its own."""
 
@@ -51,6 +59,7 @@ class Tier(StrEnum):
     FAST = "fast"
     CHECK = "check"
     FULL = "full"
+    RELEASE = "release"
 
 
 class Phase(StrEnum):
@@ -58,8 +67,10 @@ class Phase(StrEnum):
 
     NO_NODES = "no-nodes"
     NODES = "nodes"
+    ROTATION = "rotation"
+    """Only in the tier FULL: the tests on nodes of which it runs as many as its time allows."""
     SIMULATIONS = "simulations"
-    """Only in the tier FULL. In the others, these tests are part of NO_NODES."""
+    """Only in the tiers FULL and RELEASE. In the others, these tests are part of NO_NODES."""
 
 
 class _Scheduler(LoadFileScheduling):
@@ -70,24 +81,60 @@ class _Scheduler(LoadFileScheduling):
         return nodeid if Path(module).name == SEEDS_MODULE else module
 
 
-_COMMIT: Final = pytest.StashKey[str]()
+_PICK: Final = pytest.StashKey[str]()
 _LEFT_OUT: Final = pytest.StashKey[str]()
 
 
-def select(tier: Tier, items: Sequence[pytest.Item], commit: str) -> list[pytest.Item]:
-    """Return the tests of a tier, in any order; ``commit`` is any text, and picks the cases of sweeps."""
-    if tier is Tier.FULL:
-        return list(items)
+def _tier(config: pytest.Config) -> Tier:
+    return Tier(config.getoption("tier") or Tier.RELEASE)
+
+
+def _select(config: pytest.Config, items: Sequence[pytest.Item]) -> set[pytest.Item]:
+    """Return the tests of the tier."""
+    if (tier := _tier(config)) is Tier.RELEASE:
+        return set(items)
+
+    def first(count: int, cases: Sequence[pytest.Item]) -> list[pytest.Item]:
+        return sorted(cases, key=lambda item: shuffled(config.stash[_PICK], item.nodeid))[:count]
+
+    on_nodes = [item for item in items if item.get_closest_marker("system")]
     tests = [item for item in items if not item.get_closest_marker("system")]
     if tier is Tier.FAST:
         tests = [item for item in tests if not _is_scenario(item) and not _is_slow(item)]
-    selected = [item for item in items if tier is Tier.CHECK and _is_smoke(item)]
-    for sweep in _sweeps(tests):
-        marker = sweep[0].get_closest_marker("sweep")
-        keep = marker.kwargs.get("keep", 1) if marker else 1
-        sweep.sort(key=lambda item: hashlib.sha256(f"{commit} {item.nodeid}".encode()).digest())
-        selected += sweep[: keep if tier is Tier.CHECK else min(keep, 1)]
+    selected = {item for sweep in _sweeps(tests) for item in first(_count(tier, sweep[0]), sweep)}
+    # Otherwise a repair that does not work would pass, by picking other cases.
+    selected.update(item for item in tests if config.stash[SAVED].has_failed(item.nodeid))
+    if tier is Tier.CHECK:
+        selected.update(filter(_is_smoke, on_nodes))
+    if tier is Tier.FULL:
+        selected.update(fixed := _fixed_set(config, on_nodes))
+        for cases in _functions(item for item in on_nodes if item not in fixed and _may_rotate(item)):
+            selected.update(cases if is_in_order(cases[0]) else first(1, cases))
     return selected
+
+
+def _count(tier: Tier, case: pytest.Item) -> int:
+    """Return how many cases a tier runs of the sweep that has this one."""
+    marker = case.get_closest_marker("sweep")
+    keep = marker.kwargs.get("keep", 1) if marker else 1
+    if tier is Tier.FULL:
+        return max(FULL_CASES_MIN, keep if _is_scenario(case) else keep * FULL_SEEDS_FACTOR)
+    return keep if tier is Tier.CHECK else min(keep, 1)
+
+
+def _fixed_set(config: pytest.Config, items: Sequence[pytest.Item]) -> set[pytest.Item]:
+    """Return the tests on nodes that the tier FULL runs whatever their duration."""
+    fixed = {
+        item
+        for item in items
+        if _is_smoke(item) or item.get_closest_marker("core") or config.stash[SAVED].has_failed(item.nodeid)
+    }
+    whole = {item.path for item in fixed if is_in_order(item) and not _is_smoke(item)}
+    return fixed | {item for item in items if item.path in whole}
+
+
+def _may_rotate(item: pytest.Item) -> bool:
+    return not item.get_closest_marker("long")
 
 
 def _may_boot_nodes(config: pytest.Config, module: Path) -> bool:
@@ -100,10 +147,13 @@ def _may_simulate(config: pytest.Config, module: Path) -> bool:
     return f"{module}/".startswith(tuple(f"{config.rootpath}/{name}/" for name in SIMULATIONS))
 
 
-def _phase(item: pytest.Item) -> Phase:
+def _phase(item: pytest.Item, fixed: set[pytest.Item]) -> Phase:
+    tier = _tier(item.config)
     if item.get_closest_marker("system"):
-        return Phase.NODES if _may_boot_nodes(item.config, item.path) else Phase.NO_NODES
-    if item.config.getoption("tier") != Tier.FULL or not _may_simulate(item.config, item.path):
+        if not _may_boot_nodes(item.config, item.path):
+            return Phase.NO_NODES
+        return Phase.ROTATION if tier is Tier.FULL and item not in fixed else Phase.NODES
+    if tier in (Tier.FAST, Tier.CHECK) or not _may_simulate(item.config, item.path):
         return Phase.NO_NODES
     # A child process has a real timeout. A new example of a property test should fail early in the run.
     is_early = hasattr(item.module, "subprocess") or _is_property_test(item)
@@ -150,12 +200,17 @@ def _is_scenario(item: pytest.Item) -> bool:
     return item.nodeid.startswith(f"{SCENARIOS}/")
 
 
-def _sweeps(items: Sequence[pytest.Item]) -> Iterator[list[pytest.Item]]:
-    """Group the cases of a test function that differ only in swept parameters; any other case is alone."""
+def _functions(items: Iterable[pytest.Item]) -> list[list[pytest.Item]]:
+    """Group the cases by their test function."""
     functions = defaultdict(list)
     for item in items:
         functions[item.nodeid.partition("[")[0]].append(item)
-    for cases in functions.values():
+    return list(functions.values())
+
+
+def _sweeps(items: Sequence[pytest.Item]) -> Iterator[list[pytest.Item]]:
+    """Group the cases of a test function that differ only in swept parameters; any other case is alone."""
+    for cases in _functions(items):
         swept = _swept_parameters(cases)
         groups = defaultdict(list)
         for case in cases:
@@ -176,12 +231,16 @@ def _swept_parameters(cases: Sequence[pytest.Item]) -> set[str]:
     }
 
 
-def _commit(root: Path) -> str:
-    """Return SYNOD_COMMIT, else the hash of HEAD, else "0" (an unpacked archive has no commit)."""
-    if given := os.environ.get("SYNOD_COMMIT"):
+def _pick(config: pytest.Config) -> str:
+    """Return the text that picks the cases of sweeps.
+
+    In the tier FULL it stays the same for as long as results stay valid. An unpacked archive has no commit.
+    """
+    if given := config.getoption("pick"):
         return given
-    git = subprocess.run(("git", "rev-parse", "HEAD"), cwd=root, capture_output=True, text=True, check=False)
-    return git.stdout[:12] if git.returncode == 0 else "0"
+    if _tier(config) is Tier.FULL:
+        return config.stash[SAVED].inputs.common
+    return git(config.rootpath, "rev-parse", "HEAD")[:12] or "0"
 
 
 def _why_no_containers(root: Path) -> str:
@@ -210,11 +269,19 @@ def _runnable(config: pytest.Config, items: set[pytest.Item]) -> set[pytest.Item
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=[tier.value for tier in Tier], help="run only this tier")
     parser.addoption("--phase", choices=[phase.value for phase in Phase], help="run only this phase")
+    parser.addoption(
+        "--pick", metavar="TEXT", help="pick the cases of sweeps as in the run that printed TEXT"
+    )
+    parser.addoption(
+        "--rotation", metavar="SECONDS", type=float, default=ROTATION_SEC, help="the time for that phase"
+    )
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
     for marker in (
         "core: every `make check-full` runs this test on real nodes",
+        "long: this test on real nodes takes minutes, and is left to `make check-release`",
         "root: needs root, with the right to create namespaces and to mount, but boots no node",
         "slow: `make check-fast` leaves it out",
         "smoke: `make check` runs this test on real nodes, but only on Debian 13",
@@ -224,26 +291,33 @@ def pytest_configure(config: pytest.Config) -> None:
     tier = config.getoption("tier")
     if tier and not hasattr(config, "workerinput"):  # an error in a worker would be a traceback
         reason = _why_no_containers(config.rootpath)
-        if reason and tier == Tier.FULL:
+        if reason and tier in (Tier.FULL, Tier.RELEASE):
             raise pytest.UsageError(f"--tier {tier} cannot run: {reason}")
-    if tier in (Tier.FAST, Tier.CHECK):
-        config.stash[_COMMIT] = _commit(config.rootpath)
-        # A commit that passed must pass again. `make check-full` draws new examples each time.
+    if _tier(config) is not Tier.RELEASE:
+        config.stash[_PICK] = _pick(config)
+        # A tree that passed must pass again. `make check-release` draws new examples.
         settings.register_profile("repeatable", settings(), derandomize=True)
         settings.load_profile("repeatable")
+    if tier == Tier.FULL and config.getoption("phase") == Phase.ROTATION:
+        config.pluginmanager.register(Rotation(config, config.stash[_PICK], config.getoption("rotation")))
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    imports = {Phase.NODES: _may_boot_nodes, Phase.SIMULATIONS: _may_simulate}.get(config.getoption("phase"))
+    imports = {
+        Phase.NODES: _may_boot_nodes,
+        Phase.ROTATION: _may_boot_nodes,
+        Phase.SIMULATIONS: _may_simulate,
+    }.get(config.getoption("phase"))
     if imports and collection_path.match("test_*.py"):
         return None if imports(config, collection_path) else True
     return None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    in_tier = select(Tier(config.getoption("tier") or Tier.FULL), items, config.stash.get(_COMMIT, ""))
     phase = config.getoption("phase")
-    selected = _runnable(config, {item for item in in_tier if phase in (None, _phase(item))})
+    fixed = _fixed_set(config, [item for item in items if item.get_closest_marker("system")])
+    in_phase = {item for item in _select(config, items) if phase in (None, _phase(item, fixed))}
+    selected = _runnable(config, in_phase)
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = [item for item in items if item in selected]
     for item in items:
@@ -256,7 +330,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker("system") and _phase(item) is Phase.NO_NODES:
+    if item.get_closest_marker("system") and not _may_boot_nodes(item.config, item.path):
         pytest.fail(f"move this test to {NODES}, or write pytest.mark.system in its module", pytrace=False)
 
 
@@ -275,10 +349,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
     if config.stash.get(_LEFT_OUT, None):
         terminalreporter.write_line(config.stash[_LEFT_OUT])
     failures = [*terminalreporter.getreports("failed"), *terminalreporter.getreports("error")]
-    if failures and _COMMIT in config.stash:
+    if failures and _PICK in config.stash:
         tier = config.getoption("tier")
         terminalreporter.write_line(
             f"Repeat the first failure: build/venv/bin/pytest {shlex.quote(failures[0].nodeid)}\n"
-            f"Repeat all sweep values and seeds of this run: SYNOD_COMMIT={config.stash[_COMMIT]} "
-            f"build/venv/bin/pytest --tier {tier}"
+            f"Repeat all sweep values and seeds of this run: "
+            f"build/venv/bin/pytest --tier {tier} --pick {config.stash[_PICK]}"
         )

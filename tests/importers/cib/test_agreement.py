@@ -33,7 +33,7 @@ GOALS = {1: 1.0, 2: 0.97, 3: 0.85}
 def _require_suite(pytestconfig: pytest.Config) -> None:
     if not (SUITE / "index.json").exists():
         reason = f"the comparison with Pacemaker needs its scheduler tests in {SUITE}; see HACKING.md"
-        if pytestconfig.getoption("tier") == Tier.FULL:
+        if pytestconfig.getoption("tier") in (Tier.FULL, Tier.RELEASE):
             pytest.fail(reason, pytrace=False)
         pytest.skip(reason)
 
