@@ -134,7 +134,7 @@ class Administration:
             name=request.name,
             value=request.value,
             boot=boot,
-            is_by_program=request.is_by_program and view.state.level > 1,
+            is_by_program=request.is_by_program,
         )
         self.commit(client, command)
 
@@ -254,7 +254,10 @@ class Administration:
             else:
                 on_success()
 
-        self._proposals.put(command, settled, timeout_usec=TIMEOUT_USEC)
+        if self._view.is_registered and (obstacle := self._view.level_obstacle(command)):
+            self._reply(client, ExitStatus.REFUSED, f"the request {obstacle}")
+        else:
+            self._proposals.put(command, settled, timeout_usec=TIMEOUT_USEC)
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
         self._view.outbox.put(Reply(client=client, status=status, text=text))

@@ -61,6 +61,7 @@ from synod.model.commands import (
     SetProperty,
     SetTicket,
 )
+from synod.model.levels import upgrade_wait
 
 
 def route_request(  # noqa: C901 (a table, one case per kind)
@@ -119,6 +120,8 @@ def route_request(  # noqa: C901 (a table, one case per kind)
         ):
             text = state.absence(request.unit)
             view.outbox.put(Reply(client=client, status=ExitStatus.NO_SUCH_UNIT, text=text))
+        case RestartUnits() | MoveTo() | Drain(is_drained=True) if view.is_current and view.awaits_upgrade:
+            view.outbox.put(Reply(client=client, status=ExitStatus.REFUSED, text=upgrade_wait(state)))
         case StartUnits() | StopUnits():
             components.start_requests.handle(client, request)
         case StartTogether(unit=unit, along=along, user=user):

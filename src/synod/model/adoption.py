@@ -43,8 +43,6 @@ from synod.model.unit_state import DOWN_STATES
 Nodes = Mapping[NodeName, NodeRow]
 UNHEARD: Final = "unknown"
 """The observed state of an instance that may run without a grant on a node that cannot report it."""
-LATE_LEVEL: Final = 2
-"""The feature level from which the log records the time of a first annotation, and who has missed it."""
 SURPLUS_LEVEL: Final = 2
 """The feature level from which end_surplus() applies, and an alarm has the present words of surplus()."""
 _SILENT: Final = (NodeState.LOST, NodeState.LEAVING, NodeState.UNATTENDED)

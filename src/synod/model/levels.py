@@ -18,6 +18,8 @@ from synod.model.state import ClusterState
 
 SUPPORTED_LEVEL: Final = 2
 """The highest level that this version can apply. It rises by one in a release that changes the log."""
+OLDEST_LEVEL: Final = 2
+"""The level of the previous release. Below it, this version applies the log but starts and moves no unit."""
 
 
 def level_of(value: object) -> int:
@@ -38,6 +40,28 @@ def upgrade_hint(state: ClusterState, level: int) -> str:
     """Return which nodes keep the cluster below a level, as advice; "" if the cluster has that level."""
     if level <= state.level:
         return ""
-    members = (row for row in state.nodes.values() if row.state is not NodeState.LEFT)
-    older = ", ".join(sorted(row.name for row in members if row.level < level))
+    older = ", ".join(_below(state, level))
     return f"needs feature level {level}, but the cluster has level {state.level}; upgrade Synod on {older}"
+
+
+def upgrade_wait(state: ClusterState) -> str:
+    """Return why no unit starts in a cluster below ``OLDEST_LEVEL``, and the two ways to raise its level."""
+    older = _below(state, OLDEST_LEVEL)
+    name = older[0] if len(older) == 1 else "NODE"
+    return (
+        f"no unit starts or moves while the cluster has feature level {state.level}; upgrade Synod on "
+        f"{', '.join(older)} and start synod.service there; if a node is powered off for good, run: "
+        f"synodctl confirm-off {name} --yes && synodctl remove {name}"
+    )
+
+
+def joiner_problem(level: int) -> str:
+    """Return why an agent of a level may not join, or "". A cluster that has that level would accept it."""
+    if level >= OLDEST_LEVEL:
+        return ""
+    return f"this node supports feature level {level}, but {OLDEST_LEVEL} is required; upgrade Synod on it"
+
+
+def _below(state: ClusterState, level: int) -> list[str]:
+    members = (row for row in state.nodes.values() if row.state is not NodeState.LEFT)
+    return sorted(row.name for row in members if row.level < level)

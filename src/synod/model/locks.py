@@ -31,8 +31,6 @@ NAME_LENGTH_MAX: Final = 128
 VALUE_BYTES_MAX: Final = 256
 """Enough for a host name and a port."""
 
-BOUND_LEVEL: Final = 2
-"""The feature level from which a lock can be bound to a path."""
 
 _PATH: Final = re.compile(r"/sys/[ -~]{1,250}")
 """The agent polls the path, and sysfs never makes it wait. /dev will not do: the agent has a private one."""
@@ -55,7 +53,7 @@ class LockRequest:
     """The process that asked, for display only."""
     value: str = ""
     """A text for observers, such as the address of an elected leader."""
-    path: str = field(default="", metadata={SINCE: BOUND_LEVEL})
+    path: str = field(default="", metadata={SINCE: 2})
     """For a *bound* lock: the kernel object that holds it, even without a process (docs/safety.md, 9.7)."""
 
     @property

@@ -47,8 +47,6 @@ DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
 2 s and the restart of a hung agent, each with a margin (engine/fencing/lease.py)."""
 RESUME_CONFIRMED_LEVEL: Final = 2
 """The feature level from which ``NodeRow.ignores_disk`` is recorded."""
-WAITING_LEVEL: Final = 2
-"""The feature level from which nodes report ``Row.waiting_on``."""
 LEASED_SHUTDOWN_LEVEL: Final = 2
 """The feature level from which a node keeps its lease and its watchdog while it shuts down."""
 _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)

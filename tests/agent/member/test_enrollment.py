@@ -15,6 +15,7 @@ from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Admit
 from synod.host.paths import Paths
 from synod.model.commands import AddToken, Join, RequestedRole
+from synod.model.levels import SUPPORTED_LEVEL
 from synod.model.state import ClusterState
 from synod.net.authority import create_key, create_request, matches_key
 from synod.net.join import ISSUERS_MAX, Issuer, JoinParameters, JoinReply, JoinRequest
@@ -49,6 +50,7 @@ class LocalAdmitter:
         """Return a request with a new token for that role."""
         token = self.token(role)
         return JoinRequest(
+            level=SUPPORTED_LEVEL,
             token_id=token.id,
             secret=token.secret,
             node=B,
@@ -122,6 +124,13 @@ async def test_malformed_fields_do_not_reach_the_engine(member: LocalAdmitter) -
     )
     errors = await asyncio.gather(*map(member.authorize, requests), return_exceptions=True)
     assert all(isinstance(error, UsageError) and len(str(error)) < 200 for error in errors), errors
+    assert member.asked == []
+
+
+async def test_an_agent_of_level_1_cannot_join_even_a_cluster_of_that_level(member: LocalAdmitter) -> None:
+    assert member.state.level == 1
+    with pytest.raises(UsageError, match=r"supports feature level 1, .* upgrade Synod on it"):
+        await member.authorize(replace(member.request(), level=1))
     assert member.asked == []
 
 

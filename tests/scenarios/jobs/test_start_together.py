@@ -1,13 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl start`` with several units is one log entry, so one plan places them all."""
 
-from typing import Any
-
 import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.exits import ExitStatus
-from synod.engine.node import Node
 from synod.engine.protocol.requests import StartTogether, StartUnits
 from tests.scenarios.helpers import SEC, Order, behave, cluster, spec, synodctl, u, where
 
@@ -59,14 +56,4 @@ def test_if_one_unit_is_refused_none_starts(last: str) -> None:
         ADDRESS, spec("db"), spec("opponent", conflicts="address"), spec("dependent", requisite="db")
     )
     assert start(world, "address", last) == ExitStatus.REFUSED
-    assert not any(map(world.active, world.specs))
-
-
-def test_a_cluster_with_an_old_member_refuses_the_request() -> None:
-    def make_node(**arguments: Any) -> Node:
-        return Node(level=1 if arguments["name"] == "a" else 2, **arguments)
-
-    world = CheckedWorld(0, "abc", [ADDRESS, WEB], make_node=make_node)
-    world.form()
-    assert start(world, "address", "web") == ExitStatus.REFUSED
     assert not any(map(world.active, world.specs))

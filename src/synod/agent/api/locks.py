@@ -21,9 +21,8 @@ from synod.engine.protocol.events import LockOpened
 from synod.host import lock_groups
 from synod.host.lock_files import LockFiles
 from synod.loop.clock import now
-from synod.model.levels import upgrade_hint
 from synod.model.local_locks import LocalLock
-from synod.model.locks import BOUND_LEVEL, NODE_CLAIMS_MAX, Claim, LockRequest, limit_for, name_problem
+from synod.model.locks import NODE_CLAIMS_MAX, Claim, LockRequest, limit_for, name_problem
 
 USER_LOCKS_MAX: Final = 64
 """The descriptors of a user other than root. The agent counts them, as they outlive the bus service."""
@@ -134,7 +133,7 @@ def _inode_of(member: RunningMember, request: LockRequest) -> int:
     """Return the inode to which a request is bound. Raises SynodError if it cannot be bound."""
     if request.uid:
         raise NotPermittedError("only root may bind a lock to a path")
-    if hint := upgrade_hint(member.node.state, BOUND_LEVEL):
+    if hint := member.node.view.level_obstacle(request):
         raise SynodError(f"a bound lock {hint}")
     try:
         return Path(request.path).stat().st_ino

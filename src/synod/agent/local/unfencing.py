@@ -8,7 +8,6 @@ The service also gets the time of the lease's last renewal, by which the node ou
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.usec import Usec
@@ -19,9 +18,6 @@ from synod.engine.protocol.events import Event, UnfencingChecked
 from synod.host.paths import Paths
 from synod.model.rows import boot_of
 from synod.net.files import write_file
-
-SILENCE_LEVEL: Final = 2
-"""An older leader would take a disk's confirmation for a proof at once (engine/fencing/silence.py)."""
 
 
 class UnfencingMonitor:
@@ -42,7 +38,8 @@ class UnfencingMonitor:
             with suppress(StorageError):  # the next call tries again
                 write_file(paths.admitted, f"{view.me} {boot_of(view.boot)}\n".encode())
                 self._is_admitted = True
-        is_counted = is_running and view.state.level >= SILENCE_LEVEL
+        # A leader of level 1 takes a disk's confirmation for a proof at once (engine/fencing/silence.py).
+        is_counted = is_running and not view.awaits_upgrade
         if is_counted and (age := age_for_disk(view, self._lease, now)) is not None:
             with suppress(StorageError):  # the node then depends on its disks
                 write_file(paths.renewed, f"{now - age}\n".encode())

@@ -24,7 +24,7 @@ from synod.config.schema import EMBEDDED, ETCD
 from synod.engine.protocol.requests import Admit
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import RequestedRole
-from synod.model.levels import SUPPORTED_LEVEL
+from synod.model.levels import SUPPORTED_LEVEL, joiner_problem
 from synod.net.authority import (
     Authority,
     cluster_of,
@@ -326,8 +326,8 @@ def _checked(request: JoinRequest) -> Admit:
         raise UsageError(f"'{request.role:.80}' is not a role; use voter, satellite or witness")
     if request.log not in (EMBEDDED, ETCD):
         raise UsageError(f"'{request.log:.80}' is not a value of Log=; use {EMBEDDED} or {ETCD}")
-    if request.level < 1:
-        raise UsageError(f"{request.level} is not a feature level")
+    if problem := joiner_problem(request.level):
+        raise UsageError(problem)
     return Admit(
         token=request.token_id,
         secret_hash=hash_secret(request.secret),

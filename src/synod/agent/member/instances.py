@@ -52,7 +52,7 @@ class InstanceReporter:
         is_working = (
             view.is_current and view.are_units_read and not (view.is_shutting_down or view.is_leaving)
         )
-        if not is_working or view.state.level < ReportUnnamed.LEVEL:
+        if not is_working:
             return
         self._review_log()
         unnamed = await self._unit_monitor.unnamed(self._idle)

@@ -412,7 +412,7 @@ class Departure:
         The members of etcd may run on the nodes. So with etcd, a shutdown counts each node as a voter.
         """
         nodes, voters = self._view.state.nodes, self._voters()
-        if not voters and self._view.is_leased_shutdown:
+        if not voters and self._view.is_shutting_down:
             rows = (row for row in nodes.values() if row.state is not NodeState.LEFT)
             voters = tuple(row.name for row in rows if row.role is not RequestedRole.SATELLITE)
         states = [nodes[name].state for name in voters if name in nodes]
@@ -691,7 +691,7 @@ class Departure:
             node=view.me,
             state=state,
             boot=view.boot,
-            has_watchdog=None if view.is_leased_shutdown and state is NodeState.LEAVING else False,
+            has_watchdog=None if view.is_shutting_down and state is NodeState.LEAVING else False,
             origin=view.origin,
             is_shutdown=view.is_shutting_down and state is NodeState.LEAVING,
         )

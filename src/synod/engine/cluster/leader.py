@@ -28,7 +28,7 @@ from synod.model.commands import (
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
-from synod.model.unit_recovery import RETRY_LEVEL, long_pause_usec, pause_usec
+from synod.model.unit_recovery import long_pause_usec, pause_usec
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.retries import retry_nodes
 
@@ -118,8 +118,7 @@ class Expiry:
         spec = row.spec
         if spec is None:
             return
-        has_retries = row.fail_counts and self._view.state.level >= RETRY_LEVEL
-        soon, later = retry_nodes(self._view.state, row) if has_retries else ([], [])
+        soon, later = retry_nodes(self._view.state, row) if row.fail_counts else ([], [])
         are_up = [row.observed.get(node) in UP_STATES for node in row.hosts()]
         # While an instance is down, only a retry opens a node. An expiry would cut a long pause short.
         retried = (*soon, *later) if sum(are_up) < (spec.instances or 0) else ()

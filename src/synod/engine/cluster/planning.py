@@ -118,7 +118,7 @@ class Planning:
             self._ripe_at.clear()
             self._ripe.clear()
             return
-        if self._is_proposing or self._resume_at is not None:
+        if self._is_proposing or self._resume_at is not None or self._view.awaits_upgrade:
             return
         if self._unplanned and not self._rest:
             self._time_failbacks()

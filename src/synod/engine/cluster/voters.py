@@ -35,8 +35,6 @@ VOTERS_AUTOMATIC_MAX: Final = 5
 """The most voters that are chosen automatically: two may be lost, and commits stay fast."""
 CATCH_UP_ENTRIES: Final = 64
 """The number of entries by which a learner may lag when it is promoted (Raft dissertation, 4.2.1)."""
-PAIR_LEVEL: Final = 2
-"""The feature level from which two machines both vote. An older agent would stop its units when alone."""
 
 
 class _Rank(NamedTuple):
@@ -148,7 +146,7 @@ def can_fence_each_other(rows: Sequence[NodeRow]) -> bool:
 def two_machines(nodes: Mapping[NodeName, NodeRow]) -> list[NodeName]:
     """List the members if there are exactly two, and both may vote; otherwise return an empty list."""
     members = list(islice((row for row in nodes.values() if row.state is not NodeState.LEFT), PAIR + 1))
-    may_vote = all(row.voting_role.may_administer and row.level >= PAIR_LEVEL for row in members)
+    may_vote = all(row.voting_role.may_administer for row in members)
     return [row.name for row in members] if len(members) == PAIR and may_vote else []
 
 

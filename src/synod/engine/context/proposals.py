@@ -5,8 +5,8 @@ Every proposal carries a request id that the log applies at most once, so it is 
 reply or a leader change. A proposal is *settled* when its entry is applied, when it times out, or when it is
 withdrawn. In the last two cases the outcome is unknown: the command may still be committed.
 
-A command above the cluster's feature level is not sent. It is refused when its first retry is due, so that a
-component which proposes it again does not loop.
+A command above the cluster's feature level is not sent. It stays pending until the level has risen or it
+times out, as it would without a quorum.
 
 A command for which this node lacks the right (rights.py) is settled as refused. A command that only the
 leader may propose is sent only while this node leads.
@@ -113,8 +113,7 @@ class Proposals:
             Usec(self._now + RETRY_USEC),
             self._now,
         )
-        if not self._view.level_obstacle(command):
-            self._send(self._sequence, proposal)
+        self._send(self._sequence, proposal)
         return self._sequence
 
     def withdraw(self, number: int) -> None:
@@ -147,12 +146,7 @@ class Proposals:
             if proposal.deadline <= self._now:
                 del self._pending[sequence]
                 proposal.settled(proposal.refusal)
-            elif proposal.retry_at > self._now:
-                continue
-            elif obstacle := self._view.level_obstacle(proposal.command):
-                del self._pending[sequence]
-                proposal.settled(Change(refusal=f"the request {obstacle}"))
-            else:
+            elif proposal.retry_at <= self._now:
                 proposal.retry_at = Usec(self._now + RETRY_USEC)
                 self._send(sequence, proposal)
 
@@ -163,7 +157,8 @@ class Proposals:
 
     def _send(self, sequence: int, proposal: _Pending) -> None:
         view, right = self._view, required(proposal.command, self._client)
-        if view.is_alone and isinstance(proposal.command, SetDesired):
+        is_held = view.is_alone and isinstance(proposal.command, SetDesired)
+        if is_held or view.level_obstacle(proposal.command):
             return
         row = view.state.nodes.get(view.me)
         role = row.role if row is not None else RequestedRole.AUTOMATIC  # the founder has no row yet

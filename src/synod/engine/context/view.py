@@ -21,9 +21,9 @@ from synod.engine.context.outbox import Outbox
 from synod.engine.context.row_index import RowIndex, ValueT
 from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
-from synod.model.levels import SUPPORTED_LEVEL, level_of, upgrade_hint
+from synod.model.levels import OLDEST_LEVEL, SUPPORTED_LEVEL, level_of, upgrade_hint
 from synod.model.locks import LockRequest
-from synod.model.rows import LEASED_SHUTDOWN_LEVEL, Grant, Row
+from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
@@ -453,11 +453,6 @@ class NodeView:
         return self.is_lease_useless or (self.has_partner and not self.is_yielding)
 
     @property
-    def is_leased_shutdown(self) -> bool:
-        """Whether this node shuts down, and uses its watchdog like an online node (docs/safety.md, 4.2)."""
-        return self.is_shutting_down and self.state.level >= LEASED_SHUTDOWN_LEVEL
-
-    @property
     def is_departure_committed(self) -> bool:
         """Whether the log records that this node is leaving, so that it receives no new grants."""
         row = self.state.nodes.get(self.me)
@@ -470,6 +465,11 @@ class NodeView:
         Always true without a log, because there is no cluster state to wait for.
         """
         return not self.has_log or (self.is_current and self.are_units_read)
+
+    @property
+    def awaits_upgrade(self) -> bool:
+        """Whether the cluster's level is too low to start or move units (docs/safety.md, 7.5)."""
+        return self.state.level < OLDEST_LEVEL
 
     def level_obstacle(self, value: object) -> str:
         """Return why a command or an annotation may not enter the log before an upgrade, or ""."""

@@ -94,7 +94,7 @@ class ProviderStarts:
 
     def _watched(self) -> Iterator[Row]:
         view = self._view
-        if view.is_current and view.state.level >= StartProviders.LEVEL:
+        if view.is_current:
             logged = self._waiting.read() if view.is_leading else {}
             yield from map(view.row, dict.fromkeys((*logged, *self._scanned[2])))
 

@@ -29,11 +29,12 @@ from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.grants import start_lock_holder
+from synod.model.levels import upgrade_wait
 from synod.model.rows import Row, file_errors
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import is_replaced_by
-from synod.model.unit_recovery import RETRY_LEVEL, skips
+from synod.model.unit_recovery import skips
 from synod.model.unit_state import AUTO_RESTART, MOVING_STATES
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
@@ -179,7 +180,9 @@ class StartCheck:
         has_bad_files = unit in self._view.errors or self._view.has_outdated_files
         if not is_running and (has_bad_files or unit in self._awaiting_disk or self._is_apart(spec)):
             return False
-        if not is_running and (self._awaits_stop_cause(unit) or self.has_conflict(unit)):
+        if not is_running and (
+            self._awaits_upgrade or self._awaits_stop_cause(unit) or self.has_conflict(unit)
+        ):
             return False
 
         def serves(name: UnitName) -> bool:
@@ -193,6 +196,11 @@ class StartCheck:
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
         return not self.pending(unit) and (is_running or pending_stop(self._view, unit) is None)
+
+    @property
+    def _awaits_upgrade(self) -> bool:
+        """A replay passes through the earlier levels, and must not delay the units that need no quorum."""
+        return self._view.is_current and self._view.awaits_upgrade
 
     def _is_apart(self, spec: UnitSpec) -> bool:
         """Whether an exclusive unit of ColocateWith= is not placed on this node (docs/safety.md, 5.8)."""
@@ -441,7 +449,7 @@ class StartCheck:
         return self._providers(unit, ())
 
     def _precondition(self, unit: UnitName) -> CheckResult | None:
-        """Return the result for a requisite, a propagated stop, a ticket, a conflict or a start lock."""
+        """Return the result for a requisite, propagated stop, upgrade, ticket, conflict or start lock."""
         spec, cause = self._view.spec(unit), self._view.stopped_with(unit)
         lacking = self._missing_requisite(spec) if spec is not None else None
         if lacking is not None:
@@ -451,6 +459,10 @@ class StartCheck:
         if cause is not None:
             return CheckResult(
                 Outlook.UNSATISFIABLE, f"{unit} was stopped with {cause}, and starts again when {cause} does"
+            )
+        if self._awaits_upgrade:
+            return CheckResult(
+                Outlook.WAITING, f"{unit} waits: {upgrade_wait(self._view.state)}", has_no_node=True
             )
         if self._view.row(unit).is_due and (sites := self._view.wait_for_sites(unit)):
             return CheckResult(Outlook.WAITING, f"{unit} waits for {sites}", has_no_node=True)
@@ -582,8 +594,7 @@ class StartCheck:
 
     def _without_node(self, row: Row, refusals: dict[NodeName, str]) -> CheckResult:
         """Return the result for an exclusive unit that every node refuses."""
-        has_retries = self._view.state.level >= RETRY_LEVEL
-        failed = sorted(filter(row.is_given_up_on, row.fail_counts)) if has_retries else []
+        failed = sorted(filter(row.is_given_up_on, row.fail_counts))
         others = "; ".join(f"{node}: {text}" for node, text in refusals.items() if node not in failed)
         text = f"no node may run {row.unit} ({others})"
         if failed:

@@ -307,9 +307,9 @@ class FailureDetector:
             row = self._view.state.nodes.get(name)
             if row is None or (name == self._view.me and row.newcomer is None):
                 continue
-            if row.state is NodeState.ONLINE or (
-                row.is_leaving_with_lease and self._may_run_something(name, row)
-            ):
+            # At level 1 the log refuses to declare a leaving node lost, and every refusal would be repeated.
+            is_leased = row.is_leaving_with_lease and not self._view.awaits_upgrade
+            if row.state is NodeState.ONLINE or (is_leased and self._may_run_something(name, row)):
                 self._check_alive(name, row)
             elif row.state is NodeState.LOST and self._may_run_something(name, row):
                 self._prove(name, row)

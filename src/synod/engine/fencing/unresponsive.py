@@ -82,7 +82,7 @@ class UnresponsiveManager:
         view = self._view
         if view.is_yielding and not (self._is_unresponsive and self._can_be_proved()):
             view.set_yielding(is_yielding=False)
-        if self._is_proposing or not view.is_current or view.state.level < ReportManager.LEVEL:
+        if self._is_proposing or not view.is_current:
             return
         row, lacks_bus = view.state.nodes[view.me], not self._last.has_bus
         if (row.is_unresponsive, row.lacks_bus) != (self._is_unresponsive, lacks_bus):

@@ -155,7 +155,7 @@ class WatchdogControl:
     def _needs_lease(self) -> bool:
         row = self._view.state.nodes.get(self._view.me)
         if row is not None and row.state is NodeState.LEAVING:
-            return row.has_watchdog or (self._view.is_leased_shutdown and self._needs_watchdog)
+            return row.has_watchdog or (self._view.is_shutting_down and self._needs_watchdog)
         return row is not None and row.state in LEASED_STATES
 
     @property

@@ -10,7 +10,6 @@ up. So the command never takes down the last instance, and a failure ends it eve
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
@@ -18,9 +17,6 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.remote_jobs import RemoteJobs
 from synod.engine.protocol.effects import Reply, ShowStatus
-
-ROLLING_LEVEL: Final = 2
-"""The feature level from which every agent knows the remote job of a step."""
 
 
 @dataclass(slots=True)
@@ -57,8 +53,6 @@ class RollingRestarts:
 
     def _refusal(self, unit: UnitName, nodes: tuple[NodeName, ...]) -> str:
         spec = self._view.row(unit).spec
-        if self._view.state.level < ROLLING_LEVEL:
-            return "a rolling restart needs this release of Synod on all nodes; finish the upgrade first"
         if any(one.unit == unit for one in self._rollouts.values()):
             return f"a rolling restart of {unit} is in progress; wait for its end"
         if spec is not None and (spec.instances == 1 or spec.is_floating):

@@ -25,7 +25,6 @@ from synod.engine.units.reset import failed_stops
 from synod.model.adoption import UNHEARD
 from synod.model.alarms import START_AGAIN
 from synod.model.commands import AlarmKind, Desired, NodeState
-from synod.model.grants import REQUEST_LEVEL
 from synod.model.rows import Row, barred
 from synod.model.unit_recovery import skips
 
@@ -174,7 +173,7 @@ class StartWait:
     def failed_teardown(self, unit: UnitName) -> str:
         """Return an alarm if each instance has run for the last request, and has failed in its teardown."""
         state, row = self._view.state, self._view.row(unit)
-        if state.level < REQUEST_LEVEL or not row.is_wanted:
+        if not row.is_wanted:
             return ""
         texts = [
             alarm.text

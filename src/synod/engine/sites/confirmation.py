@@ -9,19 +9,13 @@ missing. Restarts of agents and changes of the leader change no boot.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_SEC
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.sites.links import Links
 from synod.model.rows import boot_of
 from synod.model.sites.registry import Registry
-from synod.model.sites.table import CONFIRMATION_LEVEL
-
-LEVEL_1_WAIT_USEC: Final = 10 * USEC_PER_SEC
-"""How long a leader waits for the other sites during an upgrade, when the log cannot record more."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,9 +43,6 @@ class Confirmation:
         """
         state, table = self._view.state, self._view.state.sites
         is_awaited = not all(map(table.is_informed_for, state.nodes.values()))
-        if state.level < CONFIRMATION_LEVEL:
-            is_over = links.is_informed or links.age_usec >= LEVEL_1_WAIT_USEC
-            return Check() if is_awaited and is_over else None
         boots = self._boots()
         was_down = not links.is_informed and self._was_down(boots)
         if was_down is None:

@@ -110,14 +110,9 @@ class Links:
         self.deadline = view.now
 
     @property
-    def age_usec(self) -> int:
-        """For how long this leader has listened to the other sites."""
-        return self._view.now - self._started
-
-    @property
     def is_new(self) -> bool:
         """Whether this leader has listened too briefly to call a site unreachable."""
-        return self.age_usec < SILENCE_USEC
+        return self._view.now - self._started < SILENCE_USEC
 
     @property
     def is_informed(self) -> bool:

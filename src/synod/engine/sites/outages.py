@@ -16,7 +16,6 @@ from synod.engine.sites.links import HEARTBEAT_USEC, Links
 from synod.engine.units.outages import START_USEC, Outages
 from synod.model.commands import Desired, TicketOutage
 from synod.model.sites.registry import Stage
-from synod.model.sites.table import OUTAGES_LEVEL
 
 MOVE_USEC: Final = 3 * START_USEC
 """The time in which a ticket's units stop for a move: twice systemd's default timeout of a stop."""
@@ -50,7 +49,7 @@ class SiteOutages:
         self.overdue = tuple(self._list_overdue())[:OUTAGES_MAX]
         idle = (row for row in view.state.rows.values() if row.desired is None and not row.is_seen_alive)
         self.unrequested = tuple(row.unit for row in idle if self._held(row.unit))[:OUTAGES_MAX]
-        if not links.is_new and view.state.level >= OUTAGES_LEVEL:
+        if not links.is_new:
             self.found = tuple(self._list_found(links))[:OUTAGES_MAX]
 
     def _held(self, unit: UnitName) -> list[str]:

@@ -44,6 +44,7 @@ from synod.log.protocol.effects import Role
 from synod.model import adoption, disk_rules
 from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
 from synod.model.commands import NodeState, RequestedRole
+from synod.model.levels import upgrade_wait
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UNIT_LISTS
 from synod.model.unit_state import UNCHECKED
@@ -446,6 +447,7 @@ def _version_warnings(node: Node) -> list[str]:
     obstacles = ((unit, node.view.level_obstacle(spec)) for unit, spec in node.view.specs.items())
     return [
         *node.replica.warnings,
+        *([upgrade_wait(node.state)] if has_current_state(node) and node.view.awaits_upgrade else ()),
         f"the nodes run different versions of Synod, at feature level {node.state.level}: {listed}",
         *(f"the annotation of '{unit}' {obstacle}" for unit, obstacle in obstacles if obstacle),
     ]

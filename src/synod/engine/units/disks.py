@@ -202,7 +202,7 @@ class LocalDisks:
     def _news(self, unit: UnitName) -> Disk | None:
         """Return what the log must be told about a mount's disk, if anything."""
         view, row, one = self._view, self._view.row(unit), self._seen.get(unit)
-        if view.state.level < ReportDisks.LEVEL or not view.are_units_read:
+        if not view.are_units_read:
             return None
         logged = row.disks.get(view.me, Disk(unit=unit))
         if view.me not in row.reports:
@@ -275,7 +275,7 @@ class LocalDisks:
             return True
         if self._news(unit) is not None:
             return True
-        if not disk.path or state.level < ReportDisks.LEVEL:
+        if not disk.path:
             return False
         is_unheard = any(state.nodes[node].is_present and node not in row.disks for node in row.reports)
         is_barred = disk_rules.obstacle(row, state.nodes, view.me) or disk_rules.other_holder(

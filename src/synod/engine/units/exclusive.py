@@ -46,7 +46,6 @@ from synod.model.commands import FINISHED_NORMALLY, SKIPPED, AlarmKind, Desired,
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.tickets import declining
-from synod.model.unit_recovery import RETRY_LEVEL
 from synod.model.unit_state import (
     AUTO_RESTART,
     DOWN_JOBS,
@@ -413,7 +412,7 @@ class ExclusiveController:
         """
         view, row = self._view, self._view.row(unit)
         limit = row.spec.failure_limit if row.spec is not None and row.is_recovered else 0
-        is_due = view.state.level >= RETRY_LEVEL and 0 < limit <= self._fail_counts.count(unit) + restarts
+        is_due = 0 < limit <= self._fail_counts.count(unit) + restarts
         is_due = is_due and not (row.is_left_alone or row.is_frozen or view.must_stop_for_lease(unit))
         if is_due and could_leave(view.state, row, view.me, is_retry=not run.attempt.was_up):
             self._lose(unit, run, reason, rules_out_node=True)
@@ -543,7 +542,7 @@ class ExclusiveController:
         view, has_run = self._view, run.attempt.was_up or self._has_worked(unit, run, seen)
         reason = FINISHED_NORMALLY if has_run else "its start was skipped or canceled"
         release = self._release_command(unit, run, StopReason.FINISHED, reason)
-        if view.state.level < RETRY_LEVEL or release.is_batch or not view.row(unit).is_recovered:
+        if release.is_batch or not view.row(unit).is_recovered:
             return release
         if release.was_skipped:
             return replace(release, reason=SKIPPED, rules_out_node=True)
@@ -595,9 +594,8 @@ class ExclusiveController:
         has_worked = self._has_worked(unit, run, seen)
         was_up = run.attempt.was_up or has_worked
         was_skipped = seen.was_skipped and not (was_up or run.attempt.was_canceled)
-        has_retries = self._view.state.level >= RETRY_LEVEL
-        is_batch = has_retries and losses.is_batch(self._view, unit)
-        if has_retries and not is_batch and self._view.row(unit).is_recovered:
+        is_batch = losses.is_batch(self._view, unit)
+        if not is_batch and self._view.row(unit).is_recovered:
             has_worked = False  # a daemon that exits at once looks like a oneshot in PID 1's signals
         return Release(
             unit=unit,
@@ -612,7 +610,7 @@ class ExclusiveController:
             is_failed_oneshot=seen.is_failed_oneshot
             or (run.attempt.is_failed_oneshot and stop_reason is StopReason.FAILED),
             is_batch=is_batch,
-            rules_out_node=has_retries and run.attempt.rules_out_node,
+            rules_out_node=run.attempt.rules_out_node,
         )
 
     def _propose_release(self, run: ExclusiveRun, release: Release) -> None:

@@ -15,7 +15,6 @@ from synod.base.usec import USEC_PER_SEC
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.model.commands import CountFailures, ForgetFailures
-from synod.model.unit_recovery import RETRY_LEVEL
 from synod.model.unit_state import DOWN_JOBS, RESTART_JOBS
 
 DEMOTION_USEC: Final = 10 * USEC_PER_SEC
@@ -74,10 +73,9 @@ class FailCounts:
 
     def add(self, unit: UnitName, count: int, reason: str) -> None:
         """Report failures. A report whose outcome is unknown is not repeated."""
-        if self._view.state.level >= RETRY_LEVEL:
-            count += self._queued[unit].count if unit in self._queued else 0
-            self._queued[unit] = CountFailures(unit=unit, node=self._view.me, count=count, reason=reason)
-            self._propose(unit)
+        count += self._queued[unit].count if unit in self._queued else 0
+        self._queued[unit] = CountFailures(unit=unit, node=self._view.me, count=count, reason=reason)
+        self._propose(unit)
 
     def _propose(self, unit: UnitName) -> None:
         def settled(_: object) -> None:
@@ -92,7 +90,7 @@ class FailCounts:
     def forget(self, units: Iterable[UnitName]) -> None:
         """Clear this node's fail counts of units whose files have changed, so that it is tried at once."""
         view = self._view
-        for unit in units if view.state.level >= RETRY_LEVEL else ():
+        for unit in units:
             if (known := view.row(unit).fail_counts.get(view.me)) is not None:
                 command = ForgetFailures(unit=unit, node=view.me, count=known.count)
                 self._proposals.put(command, lambda _: None)

@@ -174,6 +174,5 @@ class JobNotes:
             if change is None or not change.refusal:
                 self._view.outbox.enqueue([command.unit])
 
-        if not self._view.level_obstacle(command):
-            self._proposed[command.unit] = None
-            self._proposals.put(command, settled)
+        self._proposed[command.unit] = None
+        self._proposals.put(command, settled)

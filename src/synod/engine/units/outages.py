@@ -20,7 +20,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import CheckResult, Outlook, StartCheck
 from synod.model.commands import Desired, NodeState
 from synod.model.failures import is_batch, is_failed
-from synod.model.job_notes import JobNote, NoteJobs
+from synod.model.job_notes import JobNote
 from synod.model.rows import Row, is_stopped_by_hand
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import AUTO_RESTART
@@ -219,9 +219,7 @@ class Outages:
         return not outage.is_fault and self._view.now < outage.since + max([START_USEC, *timeouts])
 
     def _is_working(self, row: Row) -> bool:
-        """Whether this is a batch unit that runs. Before an upgrade has ended, any start might be one."""
-        if self._view.state.level < NoteJobs.LEVEL:
-            return "activating" in map(row.observed.get, self._online(row.hosts()))
+        """Whether this is a batch unit that runs."""
         return any(one.is_working for one in self._notes(row))
 
     def _notes(self, row: Row) -> list[JobNote]:

@@ -30,7 +30,7 @@ from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
 from synod.model.node_checks import failed_check
-from synod.model.rows import WAITING_LEVEL, Grant, barred
+from synod.model.rows import Grant, barred
 from synod.model.saved_state import SavedPerNodeRun
 from synod.model.unit_state import UP_STATES, LocalUnit, hold_of
 
@@ -437,7 +437,7 @@ class PerNodeController:
         The result does not depend on whether the follower is up, or the two would stop each other in turn.
         """
         view, seen = self._view, self._view.observed(unit)
-        if view.state.level < WAITING_LEVEL or seen.is_up or not starts_after_follower(view, unit):
+        if seen.is_up or not starts_after_follower(view, unit):
             return False
         if self.recovery.is_pausing(unit) or self._causes.awaited_provider(unit) is not None:
             return False

@@ -25,7 +25,7 @@ from synod.engine.dependencies.conflicts import is_contested
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.units.late import LateInstances
 from synod.engine.units.per_node import PerNodeController
-from synod.model.adoption import LATE_LEVEL, UNHEARD, adopted_digest, checksum
+from synod.model.adoption import UNHEARD, adopted_digest, checksum
 from synod.model.commands import (
     Command,
     NodeState,
@@ -41,8 +41,8 @@ from synod.model.encoding import encode_command
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import PIECE_UNITS, first_piece
-from synod.model.state import FENCE_PROOF_LEVEL, Change
-from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES, is_address, is_mount
+from synod.model.state import Change
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES, is_address
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """Observations within this span are committed together, because few decisions depend on them."""
@@ -154,12 +154,7 @@ class Reporter:
 
     def _report_in_shutdown(self) -> None:
         view = self._view
-        if (
-            view.is_leased_shutdown
-            and view.is_current
-            and view.are_units_read
-            and view.is_departure_committed
-        ):
+        if view.is_shutting_down and view.is_current and view.are_units_read and view.is_departure_committed:
             self._report_watchdog(view.state.nodes[view.me])
 
     def _report_watchdog(self, row: NodeRow) -> None:
@@ -193,7 +188,7 @@ class Reporter:
             node=view.me,
             state=NodeState.LEAVING if view.is_shutting_down else NodeState.ONLINE,
             boot=view.boot,
-            has_watchdog=False if view.is_shutting_down and not view.is_leased_shutdown else has_watchdog,
+            has_watchdog=has_watchdog,
             # The announcement is valid only for this agent, which may die before it is committed.
             since=row.since if has_watchdog is not None else None,
             lease_usec=self._lease,
@@ -233,8 +228,6 @@ class Reporter:
             view.outbox.enqueue(change.offered)
         if isinstance(command, ReportUnnamed):
             self._removed.update(unit for unit in change.units if unit not in view.state.rows)
-        if self._level != view.state.level:
-            view.outbox.enqueue(filter(is_mount, view.specs))  # their disks may be reported now
         nodes = change.nodes if change.is_about_nodes else ()
         is_borrowed = view.errors and (nodes or any(unit in view.errors for unit in change.units))
         if isinstance(command, ReportSpecs) or nodes:
@@ -333,7 +326,7 @@ class Reporter:
             for unit in units
             if unit not in same
         )
-        is_first = view.state.level >= LATE_LEVEL and any(not view.row(unit).reports for unit in units)
+        is_first = any(not view.row(unit).reports for unit in units)
         online = [
             name for name, row in view.state.nodes.items() if is_first and row.state is NodeState.ONLINE
         ]
@@ -367,8 +360,6 @@ class Reporter:
 
     def _report_devices(self) -> None:
         view, devices = self._view, self._devices
-        if devices is not None and view.state.level < FENCE_PROOF_LEVEL:
-            devices = replace(devices, delays=())
         if devices is None or self._is_reporting or view.state.nodes[view.me].devices == devices:
             return
         self._is_reporting = True

@@ -73,7 +73,7 @@ class MissedRuns:
 
     def _runs_here(self, unit: UnitName) -> bool:
         view = self._view
-        return view.is_current and view.state.level >= ReportTimer.LEVEL and view.observed(unit).is_up
+        return view.is_current and view.observed(unit).is_up
 
     def _reports(self, unit: UnitName) -> bool:
         """Whether this node keeps a timer's next run in the log. Of several holders, only one does."""

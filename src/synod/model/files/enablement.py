@@ -12,8 +12,6 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.model.files.store import Files
 
-ENABLEMENT_LEVEL: Final = 2
-"""The feature level from which every node acts on the drop-in."""
 _SUFFIX: Final = ".d/synod-enablement.conf"
 _CONTENTS: Final = {
     True: b"# Written by synodctl enable. A node enables the unit when it installs this file.\n",

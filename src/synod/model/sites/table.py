@@ -31,8 +31,6 @@ from synod.model.tickets import Ticket, Tickets, apply_shared_ticket, in_local_u
 NO_SITE: Final = "this cluster is not a site; run 'synodctl site init' or 'synodctl site join' first"
 CONFIRMATION_LEVEL: Final = 2
 """The feature level from which the log records unconfirmed tickets."""
-OUTAGES_LEVEL: Final = 2
-"""The feature level from which the log records the outages at other sites."""
 _OTHER_OWNER: Final = "another leader speaks for this site"
 
 Rows = Mapping[UnitName, Row]

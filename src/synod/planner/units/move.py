@@ -14,7 +14,6 @@ from synod.model.attributes import INFINITY
 from synod.model.commands import Desired, MoveUnit, NodeState
 from synod.model.rows import Row
 from synod.model.state import ClusterState
-from synod.model.transaction import PROVIDERS_LEVEL
 from synod.planner.units import floating
 from synod.planner.units.groups import refusals
 from synod.planner.units.move_check import stranded
@@ -114,8 +113,7 @@ def _reasons_to_stay(state: ClusterState, coming: list[Row], node: NodeName | No
             if end is None or (not row.is_left_alone and state.providers.has_failed(row, state.rows[name])):
                 continue
             # Only a oneshot that the unit pulls in runs again on the new node (model/providers.py).
-            pulled_in = row.spec.pulled_in if state.level >= PROVIDERS_LEVEL else row.spec.requires
-            if not (end.is_done and (name in pulled_in or end.node == node)):
+            if not (end.is_done and (name in row.spec.pulled_in or end.node == node)):
                 yield f"'{row.unit}' could not start again after the move: it follows '{name}', which ended"
 
 

@@ -42,8 +42,7 @@ from synod.model.rows import Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
-from synod.model.transaction import PROVIDERS_LEVEL, Transaction
-from synod.model.unit_recovery import FAILBACK_LEVEL
+from synod.model.transaction import Transaction
 from synod.model.unit_state import UP_STATES
 from synod.planner.units import failback
 from synod.planner.units.capacity import sized, waiting
@@ -55,7 +54,6 @@ from synod.planner.units.constraints import (
     is_up_elsewhere,
     keeps_failing,
     makes_room,
-    preference_score,
 )
 from synod.planner.units.groups import all_followers, cannot_follow, common_node, members
 from synod.planner.units.placer import Placer, importance, in_turn
@@ -327,9 +325,6 @@ class _Draft:
         """Return the node to which a group fails back, or None. ``spec`` is that of its first unit."""
         state, placer = self._state, self._placer
         scores = {node: gain for node, gain in failback.gains(placer, group, home).items() if gain > 0}
-        if state.level < FAILBACK_LEVEL:  # an upgrade must move no unit that the old leader left in place
-            own = preference_score(spec, state.nodes[home]) + spec.stickiness
-            scores = {node: 0 for node in scores if preference_score(spec, state.nodes[node]) > own}
         if not scores or self._is_unsettled(group):
             return None
         if spec.instances != 1:  # a revocation names a node for all instances, so the next plan chooses
@@ -535,7 +530,7 @@ class _Draft:
 
     def _was_never_started(self, row: Row, node: NodeName) -> bool:
         """Whether a per-node unit is down on a node without a request, a stop or a failure."""
-        is_unrequested = row.is_per_node and row.desired is None and self._state.level >= PROVIDERS_LEVEL
+        is_unrequested = row.is_per_node and row.desired is None
         return is_unrequested and node not in row.stopped_on and node not in row.failed_instances
 
     def _gather(self, row: Row) -> None:

@@ -13,20 +13,18 @@ from synod.api.client import AgentError
 from synod.api.parameters import JobParams, MaskParams, UnitParams
 from synod.api.reasons import first_names
 from synod.api.replies import UnitDetails
-from synod.base.errors import RefusedError, SynodError
+from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.cli.common.names import with_suggestion
 from synod.cli.common.options import Session, pass_session, request_options
 from synod.cli.verbs.files import distribution
-from synod.cli.verbs.files.plan import propose
 from synod.cli.verbs.unit import change_each, units_argument
 from synod.config.dropins import UnitIndex, scan
 from synod.config.load import host_below, load_unit
 from synod.early.unit_search import is_generated
 from synod.host.paths import Paths
 from synod.model.files import enablement
-from synod.model.levels import upgrade_hint
 from synod.model.transaction import masked
 
 _INSTALL_KEYS = ("WantedBy", "RequiredBy", "UpheldBy", "Alias", "Also")
@@ -107,8 +105,6 @@ def _jobs(rows: Iterable[UnitDetails]) -> list[JobParams]:
 def _set_enabled(session: Session, rows: Iterable[UnitDetails], *, is_enabled: bool) -> None:
     """Distribute the request, and wait for the online nodes. Raises as distribution.distribute()."""
     verb, index = "enable" if is_enabled else "disable", scan(Paths.from_environment().root)
-    if hint := upgrade_hint(propose(session, {}, ()).state, enablement.ENABLEMENT_LEVEL):
-        raise RefusedError(f"'{verb}' {hint}")
     units = []
     for unit in (row["unit"] for row in rows):
         if _is_static(index, unit):
