@@ -18,7 +18,7 @@ from tests.paths import SRC
 pytestmark = pytest.mark.slow
 
 ENVIRONMENT = {"PYTHONPATH": os.pathsep.join(sys.path), "DBUS_SYSTEM_BUS_ADDRESS": "unix:path=/nonexistent"}
-UNUSED = {"click", "h11", "lxml", "pyroute2.iproute", "pystemd.systemd1", "synod.log.etcd.machine"}
+UNUSED = {"click", "h11", "pyroute2", "synod.log.etcd.machine"}
 OURS_MAX = 566
 """Each costs the agent 0.3 ms and 40 KiB. Before you raise this, look for modules that it does not use."""
 ETCD = "[Etcd]\nEndpoints=http://127.0.0.1:2379\n"
@@ -35,11 +35,6 @@ def loaded_by_agent(root: Paths, settings: str = "") -> set[str]:
         finally:
             agent.kill()
     return set(re.findall(r"^import '([\w.]+)'", log.read_text(), re.MULTILINE))
-
-
-def output_of(program: str) -> str:
-    argv = (sys.executable, "-Bc", program)
-    return subprocess.check_output(argv, env=ENVIRONMENT, text=True, timeout=WAIT_SEC).splitlines()[-1]
 
 
 def test_the_agent_loads_only_what_it_may_use(paths: Paths) -> None:  # noqa: F811
@@ -75,15 +70,3 @@ def test_a_running_agent_has_no_module_of_ours_left_to_import(paths: Paths) -> N
     }
     assert "synod.log.etcd.machine" in late
     assert late - loaded == set()
-
-
-START = "import sys\nfrom synod.agent.__main__ import start\nsys.argv = ['synodd', '--version']\n"
-
-
-def test_the_query_of_a_link_loads_a_part_of_pyroute2() -> None:
-    program = """
-start()
-from synod.agent.member.link_monitor import is_running
-print(is_running("127.0.0.1"), is_running("192.0.2.99"), "pyroute2.ndb" in sys.modules)
-"""
-    assert output_of(START + program) == "True None False"

@@ -526,9 +526,12 @@ def test_what_status_imports(agent: ScriptedAgent) -> None:
     done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=True, env=environment)
     loaded = set(re.findall(r"^import '([\w.]+)'", done.stderr, re.MULTILINE))
     assert ("db.service" in done.stdout, "click" in loaded) == (True, True)
-    assert (
-        loaded & {"asyncio", "ipaddress", "logging", "pathlib", "pystemd", "shutil", "subprocess"} == set()
+    # tabulate 0.10 imports importlib.metadata, and with it several of these.
+    code = "import sys, tabulate; print(*sys.modules)"
+    ours = loaded - set(
+        subprocess.check_output((sys.executable, "-Bc", code), text=True, timeout=20).split()
     )
+    assert ours & {"asyncio", "ipaddress", "logging", "pathlib", "pystemd", "shutil", "subprocess"} == set()
     assert sum(name.startswith("synod.") for name in loaded) <= 45
 
 

@@ -85,11 +85,11 @@ async def test_a_daemon_in_the_control_group_keeps_the_lock_until_it_is_killed(
     )
     assert holder.stdin is not None
     assert holder.stdout is not None
-    descriptor = first.create(LOCKS[0], group)
+    descriptor = first.create(LOCKS[0], str(group))
     with pytest.raises(ProcessLookupError):
-        lock_groups.enter(group, holder.pid, 12345)
-    lock_groups.enter(group, holder.pid, 0)
-    lock_groups.enter(group / "nested", holder.pid, 0)
+        lock_groups.enter(str(group), holder.pid, 12345)
+    lock_groups.enter(str(group), holder.pid, 0)
+    lock_groups.enter(f"{group}/nested", holder.pid, 0)
     os.close(descriptor)
     async with asyncio.timeout(30):
         holder.stdin.write(b"go\n")

@@ -8,7 +8,6 @@ import gc
 from typing import Final
 
 from synod.early.standard_streams import ensure_standard_streams
-from synod.host.libraries import load_by_module, stop_interning_paths
 from synod.host.priority import lock_memory, share_nice_value
 
 IMPORTS_NICE: Final = -8
@@ -23,10 +22,8 @@ def start() -> None:
     ensure_standard_streams()
     share_nice_value(IMPORTS_NICE)
     gc.disable()  # main.py collects the garbage of the imports later
-    load_by_module()
     from synod.agent.main import main
 
-    stop_interning_paths()
     gc.freeze()
     gc.enable()
     share_nice_value()

@@ -10,7 +10,6 @@ from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import replace
 from ipaddress import ip_network
-from pathlib import Path
 from socket import AF_INET, AF_INET6
 from typing import Final
 
@@ -62,7 +61,9 @@ def owners_among(units: Iterable[LoadedUnit]) -> dict[UnitName, Owner]:
 
 def with_owner(address: LoadedUnit, owner: Owner | None, host: Host) -> LoadedUnit:
     """Return the unit of an address with its owner's settings, which stand at the line of Address=."""
-    dropins = [one for one in address.dropins if Path(one.path).name != DROPIN or not annotation_line(one)]
+    dropins = [
+        one for one in address.dropins if not one.path.endswith(f"/{DROPIN}") or not annotation_line(one)
+    ]
     if address.fragment is None or (owner is None and len(dropins) == len(address.dropins)):
         return address
     if owner is not None:

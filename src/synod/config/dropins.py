@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The unit files below a root, as pathlib's paths. early/unit_search.py has the rules that find them."""
 
+import os
 import stat
 from contextlib import suppress
 from dataclasses import dataclass
@@ -36,6 +37,7 @@ class UnitIndex:
         self.fragments, self.dropin_files = search.fragments, search.dropin_files
         self.aliases, self.cluster_aliases = search.aliases, search.cluster_aliases
         self.resolve, self.cluster_name = search.resolve, search.cluster_name
+        self.is_masked = search.is_masked
         self.unread = [Path(path) for path in search.unread]
         self.pulled_in = {
             unit: [(kind.title(), other) for kind, other in search.links_in(unit)]
@@ -48,14 +50,23 @@ class UnitIndex:
     def find(self, name: str) -> UnitFiles:
         """Return the files of a unit; the name may be an alias or an instance of a template."""
         unit = self.resolve(name)
-        fragment = self._search.fragment(unit)
+        fragment, dropins = self.fragment_and_dropins(name)
         return UnitFiles(
             name=unit,
             fragment=Path(fragment) if fragment else None,
-            dropins=tuple(map(Path, self._search.dropins(unit))),
-            names=tuple(self._search.names(unit)),
+            dropins=tuple(map(Path, dropins)),
+            names=self.names(name),
             is_masked=self._search.is_masked(unit),
         )
+
+    def fragment_and_dropins(self, name: str) -> tuple[str | None, list[str]]:
+        """Return the paths of find() as strings, for a daemon; host/paths.py says why."""
+        unit = self.resolve(name)
+        return self._search.fragment(unit) or None, list(self._search.dropins(unit))
+
+    def names(self, name: str) -> tuple[str, ...]:
+        """Return the own name of a unit, followed by its aliases in sorted order."""
+        return tuple(self._search.names(self.resolve(name)))
 
     def unit_names(self) -> tuple[str, ...]:
         """Return the sorted names of all units that have a file or drop-in; no aliases, prefixes or types.
@@ -77,7 +88,7 @@ def has_own_file(root: Path, name: str) -> bool:
     """Return whether a regular file defines this name, so that it is no alias. Much faster than scan()."""
     for directory in SEARCH_PATH:
         with suppress(OSError):
-            return stat.S_ISREG((root / directory / name).lstat().st_mode)
+            return stat.S_ISREG(os.lstat(f"{root}/{directory}/{name}").st_mode)
     return False
 
 

@@ -5,17 +5,18 @@ No other module of the package parses unit files. ``unit_syntax`` and ``annotati
 A file that cannot be read gives a finding, not an exception.
 """
 
+import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.config.annotation import Annotation, parse_annotation
-from synod.config.dropins import UnitFiles, UnitIndex, follow, root_prefix
+from synod.config.dropins import UnitIndex, root_prefix
 from synod.config.finding import Finding, finding
 from synod.config.specifiers import Host, expand
 from synod.early.gating import TRIGGERS
-from synod.early.unit_search import read_host
+from synod.early.unit_search import follow, read_host
 from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, boolean_setting, parse, words
 
 _NOWHERE = Host()
@@ -109,14 +110,16 @@ def host_below(root: Path) -> Host:
 
 def load_unit(index: UnitIndex, name: str, host: Host) -> LoadedUnit:
     """Read one unit through an index of the unit directories."""
-    files = index.find(name)
-    pulled = [edge for unit in files.names for edge in index.pulled_in.get(unit, ())]
-    return _load(UnitName(files.name), files, host, tuple(pulled), index.root)
+    unit = UnitName(index.resolve(name))
+    if index.is_masked(unit):
+        return LoadedUnit(name=unit, fragment=None, dropins=(), annotation=None, is_masked=True)
+    pulled = [edge for one in index.names(name) for edge in index.pulled_in.get(one, ())]
+    return _load(unit, *index.fragment_and_dropins(name), host, tuple(pulled), root_prefix(index.root))
 
 
 def parse_unit(
-    fragment_path: Path | None,
-    dropin_paths: Sequence[Path],
+    fragment_path: Path | str | None,
+    dropin_paths: Sequence[Path | str],
     *,
     unit: UnitName | None = None,
     host: Host = _NOWHERE,
@@ -126,26 +129,26 @@ def parse_unit(
     ``unit`` is required for an instance of a template and for a unit without a fragment. It defaults to the
     fragment's file name. Raises ValueError if the result is not a valid unit name.
     """
-    name = unit or (fragment_path.name if fragment_path else "")
+    name = unit or (os.path.basename(fragment_path) if fragment_path else "")
     if not is_unit_name(name):
         raise ValueError(f"'{name}' is not a unit name")
-    files = UnitFiles(
-        name=name, fragment=fragment_path, dropins=tuple(dropin_paths), names=(name,), is_masked=False
-    )
-    return _load(UnitName(name), files, host, (), Path("/"))
+    return _load(UnitName(name), fragment_path, dropin_paths, host, (), "")
 
 
 def _load(
-    name: UnitName, files: UnitFiles, host: Host, pulled_in: tuple[tuple[str, str], ...], root: Path
+    name: UnitName,
+    fragment: Path | str | None,
+    dropins: Sequence[Path | str],
+    host: Host,
+    pulled_in: tuple[tuple[str, str], ...],
+    root: str,
 ) -> LoadedUnit:
-    if files.is_masked:
-        return LoadedUnit(name=name, fragment=None, dropins=(), annotation=None, is_masked=True)
     findings: list[Finding] = []
-    paths = [files.fragment] if files.fragment else []
-    read = [_read(path, root, name, findings) for path in (*paths, *files.dropins)]
+    paths = [fragment] if fragment else []
+    read = [_read(str(path), root, name, findings) for path in (*paths, *dropins)]
     return LoadedUnit(
         name=name,
-        fragment=read[0] if files.fragment else None,
+        fragment=read[0] if fragment else None,
         dropins=tuple(read[len(paths) :]),
         annotation=parse_annotation(name, read, host),
         findings=tuple(findings),
@@ -153,13 +156,13 @@ def _load(
     )
 
 
-def _read(path: Path, root: Path, unit: str, findings: list[Finding]) -> IniFile:
+def _read(path: str, root: str, unit: str, findings: list[Finding]) -> IniFile:
     try:
-        with follow(root, path).open("rb") as file:
+        with open(follow(root, path), "rb") as file:
             # One byte more than allowed is enough for the parser to refuse the file.
-            return parse(file.read(FILE_BYTES_MAX + 1), str(path))
+            return parse(file.read(FILE_BYTES_MAX + 1), path)
     except FileNotFoundError:  # a dangling link or a file that was just removed; systemd ignores it too
-        return IniFile(path=str(path))
+        return IniFile(path=path)
     except OSError as error:
-        findings.append(finding("unreadable", str(error.strerror), file=str(path), unit=unit))
-        return IniFile(path=str(path))
+        findings.append(finding("unreadable", str(error.strerror), file=path, unit=unit))
+        return IniFile(path=path)

@@ -11,7 +11,6 @@ import os
 import re
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
-from pathlib import Path
 from typing import Final
 
 from synod.config.dropins import UnitIndex
@@ -53,19 +52,19 @@ class UnitTree:
 
     def versions(self, unit: str) -> Versions:
         """Return the files that systemd would load for a unit, as they were when the tree was read."""
-        files = self.index.find(unit)
-        paths = without_fallback([files.fragment, *files.dropins] if files.fragment else [])
-        return tuple((self._real(path), self._digests.get(str(path), b"")) for path in paths)
+        fragment, dropins = self.index.fragment_and_dropins(unit)
+        paths = without_fallback([fragment, *dropins] if fragment else [])
+        return tuple((self._real(path), self._digests.get(path, b"")) for path in paths)
 
-    def versions_now(self, paths: Iterable[Path]) -> Versions:
+    def versions_now(self, paths: Iterable[str]) -> Versions:
         """Read these files again, for a comparison with versions()."""
-        return tuple((self._real(path), _digest(_contents(str(path)))) for path in paths)
+        return tuple((self._real(path), _digest(_contents(path))) for path in paths)
 
     def has_own_file(self, instance: str) -> bool:
         """Whether a template instance has a file that the others lack, and that Synod has not written."""
-        files, own = self.index.find(instance), f"@{split_name(instance).instance}."
-        dropins = (path for path in without_fallback(files.dropins) if path.name != DROPIN)
-        return instance in self.index.fragments or any(own in path.parent.name for path in dropins)
+        own, (_, paths) = f"@{split_name(instance).instance}.", self.index.fragment_and_dropins(instance)
+        dropins = (path for path in without_fallback(paths) if os.path.basename(path) != DROPIN)
+        return instance in self.index.fragments or any(own in path.split("/")[-2] for path in dropins)
 
     def has_fallback(self, unit: str) -> bool:
         """Whether the agent has written a fallback drop-in for a unit. The generator's does not count."""
@@ -77,21 +76,21 @@ class UnitTree:
 
         A name that results from a specifier is not found.
         """
-        known = (name in self._named for name in self.index.find(instance).names)
+        known = (name in self._named for name in self.index.names(instance))
         return self.has_own_file(instance) or any(known)
 
-    def _real(self, path: Path) -> str:
+    def _real(self, path: str) -> str:
         """Resolve the directory of a path. On Debian 12, PID 1 reports /usr/lib as /lib."""
-        directory, _, name = str(path).rpartition("/")
+        directory, _, name = path.rpartition("/")
         if directory not in self._real_directories:
-            is_known = str(path) in self._digests
+            is_known = path in self._digests
             self._real_directories[directory] = directory if is_known else os.path.realpath(directory)
         return f"{self._real_directories[directory]}/{name}"
 
 
-def without_fallback(paths: Iterable[Path]) -> list[Path]:
+def without_fallback(paths: Iterable[str]) -> list[str]:
     """Omit the fallback drop-in from the files of a unit."""
-    return [path for path in paths if path.name != FALLBACK]
+    return [path for path in paths if os.path.basename(path) != FALLBACK]
 
 
 def _paths(index: UnitIndex) -> Iterator[str]:

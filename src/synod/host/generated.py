@@ -32,6 +32,7 @@ from synod.early.paths import (
     UNITS_FILE,
 )
 from synod.host.paths import Paths
+from synod.host.string_paths import remove
 
 FILE_BYTES_MAX: Final = 1 << 20
 """Larger than any drop-in or list that Synod writes. A larger file is treated as missing."""
@@ -178,24 +179,24 @@ class Generated:
         _remove(self._paths.root / CLUSTER_ALIASES)
         self._keep_tables(dict.fromkeys(_TABLES))
         for unit in _copies(self._paths.last_generated):
-            _remove(self._paths.last_generated / unit)
+            _remove(f"{self._paths.last_generated}/{unit}")
         for unit in _drop_ins(self._paths.runtime_units):
             _remove(self._drop_in(self._paths.runtime_units, unit, DROPIN))
         if problems := self._set_fallbacks({}).problems:
             raise StorageError(problems[0])
 
-    def _drop_in(self, directory: Path, unit: UnitName, name: str) -> Path:
+    def _drop_in(self, directory: Path, unit: UnitName, name: str) -> str:
         if not is_unit_name(unit):
             raise ValueError(f"'{unit}' is not a unit name")
-        return directory / f"{unit}.d" / name
+        return f"{directory}/{unit}.d/{name}"
 
     def _keep(self, good: Mapping[UnitName, bytes], kept: Mapping[UnitName, bytes]) -> None:
         for unit, data in good.items():
             if kept.get(unit) != data:
-                _write(self._paths.last_generated / unit, data)
+                _write(f"{self._paths.last_generated}/{unit}", data)
         for unit in kept:
             if unit not in good:
-                _remove(self._paths.last_generated / unit)
+                _remove(f"{self._paths.last_generated}/{unit}")
 
     def _keep_tables(self, tables: Mapping[str, bytes | None]) -> None:
         for name, data in tables.items():
@@ -243,7 +244,7 @@ def _copies(directory: Path) -> dict[UnitName, bytes]:
 
 def _entries(directory: Path) -> list[str]:
     try:
-        return sorted(os.listdir(directory))  # noqa: PTH208 (see _read())
+        return sorted(os.listdir(directory))
     except FileNotFoundError:
         return []
     except OSError as error:
@@ -253,7 +254,7 @@ def _entries(directory: Path) -> list[str]:
 def _read(path: Path | str) -> bytes | None:
     """Every reload reads three files for each unit. Making a Path for each would take half of the time."""
     try:
-        with open(path, "rb", buffering=0) as file:  # noqa: PTH123
+        with open(path, "rb", buffering=0) as file:
             data = file.read(FILE_BYTES_MAX + 1)
     except (FileNotFoundError, NotADirectoryError):
         return None
@@ -262,23 +263,24 @@ def _read(path: Path | str) -> bytes | None:
     return data if len(data) <= FILE_BYTES_MAX else None
 
 
-def _write(path: Path, data: bytes, *, is_durable: bool = False) -> None:
-    new = path.parent / ".synod-new"
+def _write(path: Path | str, data: bytes, *, is_durable: bool = False) -> None:
+    directory = os.path.dirname(path)
+    new = f"{directory}/.synod-new"
     try:
-        path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        with new.open("wb") as file:
+        os.makedirs(directory, mode=0o755, exist_ok=True)
+        with open(new, "wb") as file:
             file.write(data)
             if is_durable:
                 file.flush()
                 os.fsync(file.fileno())
-        new.replace(path)
+        os.replace(new, path)
         if is_durable:
-            _sync_directory(path.parent)
+            _sync_directory(directory)
     except OSError as error:
         raise StorageError(f"cannot write '{path}': {error.strerror}") from error
 
 
-def _sync_directory(directory: Path) -> None:
+def _sync_directory(directory: str) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -286,11 +288,11 @@ def _sync_directory(directory: Path) -> None:
         os.close(descriptor)
 
 
-def _remove(path: Path) -> None:
+def _remove(path: Path | str) -> None:
     """Remove a file, and its directory when nothing else is in it."""
     try:
-        path.unlink(missing_ok=True)
-        if path.parent.suffix == ".d" and not any(path.parent.iterdir()):
-            path.parent.rmdir()
+        remove(path)
+        if (directory := os.path.dirname(path)).endswith(".d") and not os.listdir(directory):
+            os.rmdir(directory)
     except OSError as error:
         raise StorageError(f"cannot remove '{path}': {error.strerror}") from error

@@ -17,19 +17,19 @@ PROBE_SEC: Final = 0.05
 """The interval between two checks of a socket. The kernel has no event for its close."""
 
 
-def bind(path: Path, mode: int) -> int:
+def bind(path: Path | str, mode: int) -> int:
     """Return a new socket. It and its file get ``mode``. Raises OSError."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as held:
         os.fchmod(held.fileno(), mode)
         held.bind(str(path))
-        path.chmod(mode)  # bind(2) applies the umask
+        os.chmod(path, mode)  # bind(2) applies the umask
         return held.detach()
 
 
 class SocketFile:
     """A reference to a socket's file, which stays valid if somebody removes the file."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path | str) -> None:
         """Raise OSError if the file is missing."""
         self._file = os.open(path, os.O_PATH | os.O_NOFOLLOW)
         self._address = f"/proc/self/fd/{self._file}"

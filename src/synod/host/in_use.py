@@ -18,6 +18,8 @@ Any other service needs no record, because the kernel keeps its control group.
 """
 
 import contextlib
+import os
+from pathlib import Path
 from typing import Final
 
 from synod.base.errors import StorageError
@@ -28,6 +30,7 @@ from synod.early.address.presence import interfaces_with, is_foreign
 from synod.early.mount_table import identify, read_table
 from synod.early.unit_names import split_name, unescape
 from synod.host.paths import Paths
+from synod.host.string_paths import exists, read_bytes, remove
 from synod.host.systemd.unitstate import UnitState
 from synod.model.unit_state import UNCHECKED, is_checked, is_mount
 
@@ -45,14 +48,19 @@ def is_oneshot_record(unit: UnitName) -> bool:
     return not is_checked(unit) and not _is_ocf(unit)
 
 
+def _names(directory: Path) -> list[str]:
+    try:
+        return os.listdir(directory)
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return []
+
+
 def units() -> list[UnitName]:
     """List the units that have a record. Raises StorageError."""
     paths = Paths.from_environment()
     try:
-        names = [path.name for path in paths.in_use.glob("*")]
-        names += [
-            path.name for path in paths.resources.glob("*") if paths.resource_saved(path.name).exists()
-        ]
+        names = _names(paths.in_use)
+        names += [name for name in _names(paths.resources) if exists(paths.resource_files(name).saved)]
     except OSError as error:
         raise StorageError(f"cannot list '{error.filename}': {error.strerror}") from error
     return [UnitName(name) for name in sorted(names) if is_unit_name(name)]
@@ -84,7 +92,7 @@ def remains(state: UnitState) -> str:
     unit = state.unit
     try:
         if _is_ocf(unit):
-            has_record = Paths.from_environment().resource_saved(unit).exists()
+            has_record = exists(Paths.from_environment().resource_files(unit).saved)
             return "no monitor has shown its stop" if has_record else ""
         record = in_use.read(unit)
         if is_oneshot_record(unit):
@@ -101,7 +109,7 @@ def _address_remains(unit: UnitName) -> str:
     with contextlib.suppress(ValueError):  # a unit with an invalid name has never added an address
         if (names := interfaces_with(instance)) and not is_foreign(instance):
             return f"the address is still on {', '.join(names)}"
-    if not (Paths.from_environment().grants / unit).exists():  # otherwise the unit may start at any moment
+    if not exists(f"{Paths.from_environment().grants}/{unit}"):  # otherwise the unit may start at any moment
         in_use.remove(unit)
     return ""
 
@@ -129,7 +137,7 @@ def _last_run_remains(state: UnitState, proved_usec: int) -> str:
 
 def _proved_usec(unit: UnitName) -> int | None:
     try:
-        text = (Paths.from_environment().proved / unit).read_bytes().strip()
+        text = read_bytes(f"{Paths.from_environment().proved}/{unit}").strip()
     except FileNotFoundError:
         return None
     return int(text) if text.isdigit() else 0
@@ -137,7 +145,7 @@ def _proved_usec(unit: UnitName) -> int | None:
 
 def _note_proved(unit: UnitName, end_usec: str) -> None:
     # In place, which needs no space in /run. The number never gets shorter.
-    with (Paths.from_environment().proved / unit).open("r+", encoding="ascii") as file:
+    with open(f"{Paths.from_environment().proved}/{unit}", "r+", encoding="ascii") as file:
         file.write(f"{end_usec}\n")
 
 
@@ -172,4 +180,4 @@ def override(unit: UnitName) -> None:
     if (end_usec := (in_use.read(unit) or {}).get(_END)) and _proved_usec(unit) is not None:
         _note_proved(unit, end_usec)
     in_use.remove(unit)
-    Paths.from_environment().resource_saved(unit).unlink(missing_ok=True)
+    remove(Paths.from_environment().resource_files(unit).saved)

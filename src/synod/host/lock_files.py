@@ -23,6 +23,7 @@ from typing import Any, Final
 from synod.base.errors import IndefiniteError
 from synod.host import lock_groups
 from synod.host.held_sockets import PROBE_SEC, SocketFile, bind
+from synod.host.string_paths import read_bytes, remove
 from synod.host.systemd.cgroup import holds_process
 from synod.log.wal.files import reporting
 from synod.model.local_locks import LocalLock, LockState
@@ -35,7 +36,7 @@ RECORD_BYTES: Final = 4096
 def _exists(lock: LocalLock) -> bool:
     """Whether the object of a bound lock may still exist."""
     try:
-        return Path(lock.request.path).stat().st_ino == lock.inode
+        return os.stat(lock.request.path).st_ino == lock.inode
     except OSError as error:
         return not isinstance(error, FileNotFoundError)
 
@@ -46,7 +47,7 @@ class LockFiles:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._sockets: dict[int, SocketFile] = {}
-        self._groups: dict[int, Path] = {}
+        self._groups: dict[int, str] = {}
         """The control groups. That of a refused request stays until its program has ended."""
         self._timer: asyncio.TimerHandle | None = None
         self._closed: Callable[[int], None] = lambda _: None
@@ -60,7 +61,7 @@ class LockFiles:
             found = {int(path.stem) for path in self._directory.glob("*.*") if path.stem.isdecimal()}
             for number in sorted(found - self.open.keys()):
                 with suppress(FileNotFoundError):
-                    self._groups[number] = self._group_link(number).readlink()
+                    self._groups[number] = os.readlink(self._group_link(number))
                 with suppress(FileNotFoundError):
                     self._watch(number)
                 lock = self._read(number)
@@ -70,7 +71,7 @@ class LockFiles:
                     self._delete(number)
         return tuple(self.open.values())
 
-    def create(self, lock: LocalLock, group: Path | None = None) -> int:
+    def create(self, lock: LocalLock, group: str | None = None) -> int:
         """Return the descriptor for a new request. The caller passes it on, and closes it.
 
         ``group`` is the directory of the control group that the caller creates before that.
@@ -81,12 +82,12 @@ class LockFiles:
             try:
                 self._save(lock, "")
                 if lock.request.path:
-                    self._path_link(number).symlink_to(f"{lock.inode} {lock.request.path}")
+                    os.symlink(f"{lock.inode} {lock.request.path}", self._path_link(number))
                 if group is not None:
-                    self._group_link(number).symlink_to(group)
+                    os.symlink(group, self._group_link(number))
                     self._groups[number] = group
                 descriptor = bind(self._socket(number), 0o600)
-                self._link(number).symlink_to(f"socket:[{os.fstat(descriptor).st_ino}]")
+                os.symlink(f"socket:[{os.fstat(descriptor).st_ino}]", self._link(number))
                 self._watch(number)
             except OSError:
                 if descriptor is not None:
@@ -149,10 +150,10 @@ class LockFiles:
     def _delete(self, number: int) -> None:
         if (file := self._sockets.pop(number, None)) is not None:
             file.close()
-        self._socket(number).unlink(missing_ok=True)
-        self._link(number).unlink(missing_ok=True)
-        self._path_link(number).unlink(missing_ok=True)
-        self._record(number).unlink(missing_ok=True)
+        remove(self._socket(number))
+        remove(self._link(number))
+        remove(self._path_link(number))
+        remove(self._record(number))
         if number in self._groups:
             self._remove_group(number)
             self._keep_probing()
@@ -160,7 +161,7 @@ class LockFiles:
     def _remove_group(self, number: int) -> None:
         if lock_groups.remove(self._groups[number]):
             del self._groups[number]
-            self._group_link(number).unlink(missing_ok=True)
+            remove(self._group_link(number))
 
     def _save(self, lock: LocalLock, notice: str) -> None:
         descriptor = os.open(self._record(lock.request.id), os.O_WRONLY | os.O_CREAT, 0o600)
@@ -172,7 +173,7 @@ class LockFiles:
 
     def _read(self, number: int) -> LocalLock:
         try:
-            values = json.loads(self._record(number).read_bytes())
+            values = json.loads(read_bytes(self._record(number)))
             values |= {"request": LockRequest(**values["request"]), "state": LockState(values["state"])}
             return LocalLock(**values)
         except (OSError, ValueError, TypeError, KeyError):
@@ -182,21 +183,21 @@ class LockFiles:
         """Return a lock that may be enforced. No claim has its token, so the engine revokes it."""
         inode, path = "0", ""
         with suppress(FileNotFoundError):
-            inode, _, path = str(self._path_link(number).readlink()).partition(" ")
+            inode, _, path = os.readlink(self._path_link(number)).partition(" ")
         request = LockRequest(id=number, name="unknown", path=path)
         return LocalLock(request=request, state=LockState.HELD, token=-1, inode=int(inode))
 
-    def _link(self, number: int) -> Path:
-        return self._directory / f"{number}.link"
+    def _link(self, number: int) -> str:
+        return f"{self._directory}/{number}.link"
 
-    def _path_link(self, number: int) -> Path:
-        return self._directory / f"{number}.path"
+    def _path_link(self, number: int) -> str:
+        return f"{self._directory}/{number}.path"
 
-    def _group_link(self, number: int) -> Path:
-        return self._directory / f"{number}.group"
+    def _group_link(self, number: int) -> str:
+        return f"{self._directory}/{number}.group"
 
-    def _socket(self, number: int) -> Path:
-        return self._directory / f"{number}.lock"
+    def _socket(self, number: int) -> str:
+        return f"{self._directory}/{number}.lock"
 
-    def _record(self, number: int) -> Path:
-        return self._directory / f"{number}.json"
+    def _record(self, number: int) -> str:
+        return f"{self._directory}/{number}.json"

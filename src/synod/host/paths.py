@@ -3,15 +3,27 @@
 
 ``SYNOD_ROOT`` moves all paths below another directory, for tests and the generator. The shipped unit files
 use the same names. Source: hier(7); systemd.exec(5), RuntimeDirectory= and StateDirectory=.
+
+A daemon builds a path with a unit's name, a PID or a lock's id as a string. Before Python 3.14, pathlib
+interns each part of a path (CPython issue 119518). Ever new names then cost the agent 3 MB for a rebuilt
+table, and Python 3.12 never frees them.
 """
 
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import NamedTuple, Self
 
 from synod.early.paths import AGENT_SOCKET, BOOTED, ENVIRONMENTS, GRANTS, HANDOVER, IN_USE, LEASE, MEMBER
+
+
+class ResourceFiles(NamedTuple):
+    """The runtime files of an OCF unit."""
+
+    directory: str
+    saved: str
+    socket: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -280,12 +292,17 @@ class Paths:
         """A directory for each OCF unit that has been started."""
         return self.root / "run/synod-ocf"
 
+    def resource_files(self, unit: str) -> ResourceFiles:
+        """Return the paths of resource_saved(), of resource_socket() and of their directory, as strings."""
+        directory = f"{self.resources}/{unit}"
+        return ResourceFiles(directory, f"{directory}/saved.json", f"{directory}/control.sock")
+
     def resource_saved(self, unit: str) -> Path:
         """Return the file with the parameters of a synod-ocf@ unit. It exists while the resource may run.
 
         For a synod-ocf-promoted@ unit the file is empty, and exists while the resource may be promoted.
         """
-        return self.resources / unit / "saved.json"
+        return Path(self.resource_files(unit).saved)
 
     @property
     def drbd_program(self) -> Path:
@@ -319,7 +336,7 @@ class Paths:
 
     def resource_socket(self, unit: str) -> Path:
         """Return the control socket of the runner of a synod-ocf@ unit."""
-        return self.resource_saved(unit).with_name("control.sock")
+        return Path(self.resource_files(unit).socket)
 
     @property
     def handover(self) -> Path:

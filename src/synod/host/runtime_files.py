@@ -196,7 +196,7 @@ class GateFiles:
             if found:
                 with _refused("write", path):
                     os.truncate(path, len(before.encode()))  # it is the last line, and this needs no space
-        self._known = {path: _Written(_text(Path(path)) or "", mark) for path, mark in self._present()}
+        self._known = {path: _Written(_text(path) or "", mark) for path, mark in self._present()}
 
     def repair(self) -> tuple[str, ...]:
         """Remove files that this agent did not write, and restore modified files; return a message for each.
@@ -213,10 +213,10 @@ class GateFiles:
         for path, mark in found:
             known = self._known.get(path)
             if known is None:
-                _unlink(Path(path))
+                _unlink(path)
                 told.append(f"'{path}' was not written by the agent, so it was removed")
-            elif mark != known.mark and _text(Path(path)) != known.text:
-                self._write(Path(path), known.text)
+            elif mark != known.mark and _text(path) != known.text:
+                self._write(path, known.text)
                 told.append(f"'{path}' was modified by another process, so it was restored")
         self._folder_marks.append(marks)
         return tuple(told)
@@ -242,16 +242,16 @@ class GateFiles:
         with contextlib.suppress(FileNotFoundError):
             yield str(paths.lease), _mark(paths.lease.lstat())
 
-    def _write(self, path: Path, text: str) -> None:
+    def _write(self, path: Path | str, text: str) -> None:
         self._replace(path, text)
         with _refused("read", path):
-            self._known[str(path)] = _Written(text, _mark(path.lstat()))
+            self._known[str(path)] = _Written(text, _mark(os.lstat(path)))
 
-    def _replace(self, path: Path, text: str) -> None:
+    def _replace(self, path: Path | str, text: str) -> None:
         with _refused("write", path):
             reserve.write_with(self._paths.runtime, lambda: _replace(path, text))
 
-    def _remove(self, path: Path) -> bool:
+    def _remove(self, path: Path | str) -> bool:
         self._known.pop(str(path), None)
         return _unlink(path)
 
@@ -275,11 +275,11 @@ class GateFiles:
         return self._paths.booted.exists()
 
 
-def _entry(directory: Path, unit: UnitName) -> Path:
+def _entry(directory: Path, unit: UnitName) -> str:
     """Return a unit's file. A valid unit name has no slash, so the path stays inside the directory."""
     if not is_unit_name(unit):
         raise ValueError(f"'{unit}' is not a unit name")
-    return directory / unit
+    return f"{directory}/{unit}"
 
 
 def _check_incarnation(text: str) -> None:
@@ -287,9 +287,9 @@ def _check_incarnation(text: str) -> None:
         raise ValueError(f"{text!r} is not an incarnation")
 
 
-def _replace(path: Path, text: str) -> None:
+def _replace(path: Path | str, text: str) -> None:
     """Write by rename: readers see old contents or new, and a symbolic link in the way is replaced."""
-    new = f"{path.parent}/{_NEW}"
+    new = f"{os.path.dirname(path)}/{_NEW}"
     descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o644)
     try:
         data = text.encode()
@@ -297,29 +297,29 @@ def _replace(path: Path, text: str) -> None:
             data = data[os.write(descriptor, data) :]
     finally:
         os.close(descriptor)
-    os.replace(new, path)  # noqa: PTH105 (Path and a file object cost more than the four system calls)
+    os.replace(new, path)
 
 
-def _unlink(path: Path) -> bool:
+def _unlink(path: Path | str) -> bool:
     with _refused("remove", path):
         try:
-            path.unlink()
+            os.unlink(path)
         except FileNotFoundError:
             return False
     return True
 
 
-def _list(directory: Path) -> dict[UnitName, Path]:
+def _list(directory: Path) -> dict[UnitName, str]:
     with _refused("list", directory):
-        names = sorted(path.name for path in directory.iterdir()) if directory.is_dir() else []
-    return {UnitName(name): directory / name for name in names if is_unit_name(name)}
+        names = sorted(os.listdir(directory)) if directory.is_dir() else []
+    return {UnitName(name): f"{directory}/{name}" for name in names if is_unit_name(name)}
 
 
 def _mark(found: os.stat_result) -> tuple[int, ...]:
     return found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size, found.st_mode
 
 
-def _text(path: Path) -> str | None:
+def _text(path: Path | str) -> str | None:
     """Return the text of a regular file; None for any other file type, or on an error."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -330,11 +330,11 @@ def _text(path: Path) -> str | None:
         return None
 
 
-def _fields(path: Path) -> dict[str, str]:
+def _fields(path: Path | str) -> dict[str, str]:
     return dict(line.split("=", 1) for line in (_text(path) or "").splitlines() if "=" in line)
 
 
-def _read_grant(unit: UnitName, path: Path) -> Grant | None:
+def _read_grant(unit: UnitName, path: Path | str) -> Grant | None:
     fields = _fields(path)
     epoch, instance, incarnation = (fields.get(key, "") for key in ("epoch", "instance", "incarnation"))
     if not (epoch.isdecimal() and instance.isdecimal() and incarnation):
@@ -343,7 +343,7 @@ def _read_grant(unit: UnitName, path: Path) -> Grant | None:
 
 
 @contextlib.contextmanager
-def _refused(verb: str, path: Path) -> Iterator[None]:
+def _refused(verb: str, path: Path | str) -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -23,7 +23,6 @@ from synod.early.address.settings import AddressError
 from synod.early.agent_call import call
 from synod.early.notify import notify
 from synod.early.standard_streams import ensure_standard_streams
-from synod.host.libraries import stop_interning_paths
 from synod.host.paths import Paths
 from synod.monitor import health
 from synod.monitor.addresses import Addresses
@@ -137,7 +136,6 @@ def main() -> int:
         log("usage: synod-monitor; see synod-monitor.service(8)")
         return ExitStatus.USAGE
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    stop_interning_paths()
     threading.stack_size(_STACK_BYTES)
     try:
         monitor = Monitor(Paths.from_environment())

@@ -37,7 +37,7 @@ class Resource:
     def __init__(self, stub: Stub, unit: str, text: str, paths: Paths) -> None:
         """``text`` is the content of the file of ocf/saved.py. Raises ConfigError."""
         self._stub, self._unit, self._paths = stub, unit, paths
-        self._saved = saved.parse(text, paths.resource_saved(unit))
+        self._saved = saved.parse(text, paths.resource_files(unit).saved)
         self._machine = Lifecycle(
             self._saved.timing,
             is_managed=paths.member.exists(),
@@ -100,5 +100,5 @@ class Resource:
             case Reply():
                 stub.reply(reply_of(self._saved, effect))
             case Exit(status, is_stopped):
-                record = paths.resource_saved(unit)
-                stub.exit(status, [paths.resource_socket(unit), *([record, record.parent] * is_stopped)])
+                files = paths.resource_files(unit)
+                stub.exit(status, [files.socket, *([files.saved, files.directory] * is_stopped)])

@@ -23,7 +23,6 @@ import time
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
@@ -156,9 +155,9 @@ class Stub:
         """Replace the stub by the unit's own program."""
         self._send("resume", *arguments)
 
-    def exit(self, status: int, removed: Iterable[Path]) -> None:
+    def exit(self, status: int, removed: Iterable[str]) -> None:
         """Remove files and empty directories, and end the unit."""
-        self._send("exit", str(status), *map(str, removed))
+        self._send("exit", str(status), *removed)
 
     def _send(self, *words: str) -> None:
         line = b" ".join(

@@ -163,7 +163,7 @@ def read(path: Path) -> Saved | None:
         return None
 
 
-def parse(text: str | bytes, path: Path) -> Saved:
+def parse(text: str | bytes, path: Path | str) -> Saved:
     """Parse what was read from the file. Raises ConfigError."""
     try:
         fields = json.loads(text)

@@ -47,13 +47,13 @@ class HolderWatch:
             self._tasks.popitem()[1].cancel()
 
     async def _watch(self, name: str) -> None:
-        await wait_for_close(self._directory / name)
+        await wait_for_close(f"{self._directory}/{name}")
         while True:  # until notice() cancels this task
             await self._ask(Commit(command=RemoveInhibitor(node=self._view.me, id=name)))
             await asyncio.sleep(RETRY_SEC)
 
 
-async def wait_for_close(path: Path) -> None:
+async def wait_for_close(path: str) -> None:
     """Return when no process has the socket of a file, and at once if the file is missing."""
     with suppress(OSError), closing(SocketFile(path)) as file:
         while file.is_held():  # noqa: ASYNC110 (there is no event to wait for)

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from hashlib import sha256
-from pathlib import Path
 from typing import Any, Final
 
 from synod.agent.api.calls import PENDING, Call, Pending, serves
@@ -91,7 +90,7 @@ class LockService:
         with ExitStack() as stack:
             try:
                 group = (
-                    lock_groups.group_of(request.pid) / f"{lock_groups.PREFIX}{request.id}"
+                    f"{lock_groups.group_of(request.pid)}/{lock_groups.PREFIX}{request.id}"
                     if has_group
                     else None
                 )
@@ -136,7 +135,7 @@ def _inode_of(member: RunningMember, request: LockRequest) -> int:
     if hint := member.node.view.level_obstacle(request):
         raise SynodError(f"a bound lock {hint}")
     try:
-        return Path(request.path).stat().st_ino
+        return os.stat(request.path).st_ino
     except OSError as error:
         raise UsageError(f"cannot bind the lock to '{request.path}': {error.strerror}") from None
 

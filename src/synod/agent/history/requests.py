@@ -14,6 +14,7 @@ from synod.agent.member.runtime import RunningMember
 from synod.api.methods import Method, ReplyT
 from synod.api.validation import ParamsT
 from synod.engine.protocol.requests import Commit
+from synod.host.string_paths import read_bytes
 from synod.model.commands import RecordRequest
 
 _NO_LOGIN: Final = 0xFFFFFFFF
@@ -30,7 +31,7 @@ def user_of(client: Client, named_uid: object) -> str:
         uid = named_uid if isinstance(named_uid, int) else uid
     else:
         with contextlib.suppress(OSError, ValueError):
-            login = int(Path(f"/proc/{pid}/loginuid").read_text())
+            login = int(read_bytes(f"/proc/{pid}/loginuid"))
             uid = uid if login == _NO_LOGIN else login
     with contextlib.suppress(OSError):
         for line in Path("/etc/passwd").read_text(errors="replace").splitlines():

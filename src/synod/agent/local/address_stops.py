@@ -14,7 +14,6 @@ import os
 import signal
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from synod.base.errors import SynodError
@@ -22,6 +21,7 @@ from synod.base.ids import UnitName
 from synod.early.address.presence import absent
 from synod.early.system_calls import pidfd_open, pidfd_send_signal
 from synod.early.unit_names import split_name
+from synod.host.string_paths import read_bytes
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
 from synod.model.unit_state import is_address
@@ -33,7 +33,7 @@ POLL_SEC: Final = 0.05
 def _is_in_unit(pid: int, unit: UnitName) -> bool:
     """Whether a process of the unit has this pid. Raises OSError if that is unknown."""
     try:
-        return f"/{unit}\n".encode() in Path(f"/proc/{pid}/cgroup").read_bytes()
+        return f"/{unit}\n".encode() in read_bytes(f"/proc/{pid}/cgroup")
     except (FileNotFoundError, ProcessLookupError):
         return False
 
@@ -41,7 +41,7 @@ def _is_in_unit(pid: int, unit: UnitName) -> bool:
 def _is_running(pid: int, unit: UnitName) -> bool:
     """Like _is_in_unit(), but false for a zombie, which a busy PID 1 reaps late."""
     try:
-        state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
+        state = read_bytes(f"/proc/{pid}/stat").rpartition(b")")[2].split()[0]
     except (FileNotFoundError, ProcessLookupError):
         return False
     return state != b"Z" and _is_in_unit(pid, unit)

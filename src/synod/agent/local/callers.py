@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Tells a program from an administrator, by the process that has connected to the agent's socket."""
 
-from pathlib import Path
+from synod.host.string_paths import read_bytes
 
 
 def is_program(pid: int) -> bool:
@@ -10,8 +10,8 @@ def is_program(pid: int) -> bool:
     A login session is below user.slice. A process that has ended counts as a program (model/facts.py).
     """
     try:
-        terminal = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[4]
-        lines = Path(f"/proc/{pid}/cgroup").read_bytes().splitlines()
+        terminal = read_bytes(f"/proc/{pid}/stat").rpartition(b")")[2].split()[4]
+        lines = read_bytes(f"/proc/{pid}/cgroup").splitlines()
     except (OSError, IndexError):
         return True
     groups = dict(line.split(b":", 2)[1:] for line in lines)

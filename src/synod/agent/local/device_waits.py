@@ -11,14 +11,15 @@ fail the jobs that require it. Source: systemctl(1), --job-mode=; org.freedeskto
 
 import asyncio
 import logging
+import os
 from collections.abc import Iterable
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.early.paths import GRANTS
+from synod.host.string_paths import exists
 from synod.host.systemd.bus import CallError
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
@@ -74,13 +75,15 @@ class DeviceWaits:
             _logger.info("Not waiting for '%s': this node skips %s.", device, ", ".join(waiting))
             await self._manager.stop_unit(device, "ignore-dependencies", urgent=True)
 
-    async def _decided(self, unit: UnitName) -> list[Path]:
+    async def _decided(self, unit: UnitName) -> list[str]:
         """List the grant files among a unit's conditions, except those for which a gate still waits."""
-        paths = map(Path, await self._manager.required_paths(unit))
-        grants = [path for path in paths if path.parent == Path("/", GRANTS)]
-        gates = await self._manager.list_by_names([gate_of(UnitName(path.name)) for path in grants])
+        paths = map(os.path.normpath, await self._manager.required_paths(unit))
+        grants = [path for path in paths if os.path.dirname(path) == f"/{GRANTS}"]
+        gates = await self._manager.list_by_names(
+            [gate_of(UnitName(os.path.basename(path))) for path in grants]
+        )
         return [path for path, gate in zip(grants, gates, strict=True) if not gate.job_id]
 
 
-def _lacks_any(paths: Iterable[Path]) -> bool:
-    return not all(path.exists() for path in paths)
+def _lacks_any(paths: Iterable[str]) -> bool:
+    return not all(map(exists, paths))

@@ -99,7 +99,7 @@ class UnitReader:
         """
         is_loaded = load_states is not None and load_states.get(unit) == "loaded"
         ask = self._manager.loaded_files if is_loaded else self._manager.unit_files
-        files, resolved = without_fallback(map(Path, await ask(unit))), dict[str, str]()
+        files, resolved = without_fallback(await ask(unit)), dict[str, str]()
         host = replace(self.host, resolve=partial(_record, resolved, self.host.resolve))
         loaded = parse_unit(files[0], files[1:], unit=unit, host=host) if files else None
         inputs = _inputs(unit, self.tree)

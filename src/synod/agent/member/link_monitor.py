@@ -2,10 +2,8 @@
 """Monitors whether any network link over which peers reach this node is up (rtnetlink(7)).
 
 A change of a link or of this node's addresses only triggers a new query, and so does the loss of
-notifications. The query runs in a thread: pyroute2 blocks until the kernel answers, and newer versions run
-their own event loop. If no interface ever had an address, as behind NAT, its link is assumed to be up.
-
-The thread also imports pyroute2, after a delay. An agent that has just started must renew its lease first.
+notifications. The query runs in a thread, because it blocks until the kernel answers. If no interface ever
+had an address, as behind NAT, its link is assumed to be up.
 """
 
 import asyncio
@@ -13,16 +11,23 @@ import logging
 import socket
 import struct
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from ipaddress import ip_address
 from typing import Final
 
 from synod.base.links import split_addresses
+from synod.early.address.netlink import (
+    RTM_DELADDR,
+    RTM_NEWADDR,
+    RTMGRP_IPV4_IFADDR,
+    RTMGRP_IPV6_IFADDR,
+    RTMGRP_LINK,
+    Kernel,
+)
+from synod.early.address.settings import Address
 
-_GROUPS: Final = 0x1 | 0x10 | 0x100
-"""RTMGRP_LINK, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR of linux/rtnetlink.h."""
-_ADDRESS_MESSAGES: Final = (20, 21)
-"""RTM_NEWADDR and RTM_DELADDR."""
+_GROUPS: Final = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR
+_ADDRESS_MESSAGES: Final = (RTM_NEWADDR, RTM_DELADDR)
 _RUNNING: Final = 0x1 | 0x40
 """IFF_UP, and IFF_RUNNING: there is a carrier (netdevice(7))."""
 _BYTES_MAX: Final = 64 << 10
@@ -84,7 +89,7 @@ class LinkMonitor:
         self._is_unread = True  # any change may interrupt the query, and must then repeat it
         try:
             found = {one: await asyncio.to_thread(is_running, one) for one in self._addresses}
-        except InterruptedError:
+        except BlockingIOError:
             return
         except OSError as error:
             _logger.warning("Cannot read the state of this node's network links, ignoring: %s", error)
@@ -104,19 +109,17 @@ class LinkMonitor:
 def is_running(address: str) -> bool | None:
     """Return whether the interface with an address is up and has a carrier; None if no interface has it.
 
-    Blocks until the kernel answers. Raises OSError, which is InterruptedError if the table has changed.
+    Blocks until the kernel answers. Raises OSError, which is BlockingIOError if the tables keep changing.
     """
-    from pyroute2.iproute import IPRoute
-    from pyroute2.netlink.exceptions import NetlinkDumpInterrupted, NetlinkError
-
     try:
-        with IPRoute() as kernel:
-            for row in kernel.get_addr():
-                if address in (row.get_attr("IFA_LOCAL"), row.get_attr("IFA_ADDRESS")):
-                    links = kernel.get_links(row["index"])
-                    return all(link["flags"] & _RUNNING == _RUNNING for link in links)
-    except NetlinkDumpInterrupted as error:
-        raise InterruptedError from error
-    except NetlinkError as error:
-        raise OSError(*error.args) from error
-    return None
+        parsed = ip_address(address)
+    except ValueError:
+        return None  # a host name
+    family = socket.AF_INET if parsed.version == 4 else socket.AF_INET6
+    kernel = Kernel()
+    with closing(kernel.socket):
+        holdings = kernel.copies(Address(family, parsed.packed, parsed.max_prefixlen))
+        if not holdings:
+            return None
+        link = kernel.links().get(holdings[0].index)
+    return None if link is None else link.flags & _RUNNING == _RUNNING

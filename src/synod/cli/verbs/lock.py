@@ -9,6 +9,7 @@ import signal
 import subprocess
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 import click
@@ -121,7 +122,7 @@ def lock(
 def _own_group() -> str | None:
     """Return the directory of the lock's control group; None if a sandbox hides it."""
     with suppress(OSError):
-        if (group := lock_groups.group_of(os.getpid())).name.startswith(lock_groups.PREFIX):
+        if (group := Path(lock_groups.group_of(os.getpid()))).name.startswith(lock_groups.PREFIX):
             return str(group)
     return None
 

@@ -9,10 +9,12 @@ Source: cgroups(7), cgroup.events; systemd's CGROUP_DELEGATION.
 """
 
 import errno
+import os
 from pathlib import Path
 from typing import Final
 
 from synod.base.errors import IndefiniteError
+from synod.host.string_paths import read_bytes
 
 CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
 GROUPED: Final = ("service", "socket", "mount", "swap", "slice", "scope")
@@ -38,7 +40,7 @@ def is_populated(control_group: str, root: Path = CGROUP_ROOT) -> bool:
         raise IndefiniteError(
             f"cannot tell whether '{control_group}' is empty: no cgroup hierarchy in {root}"
         )
-    return any(holds_process(hierarchy.joinpath(*parts)) for hierarchy in found)
+    return any(holds_process("/".join((str(hierarchy), *parts))) for hierarchy in found)
 
 
 def is_frozen(control_group: str, root: Path = CGROUP_ROOT) -> bool:
@@ -47,7 +49,7 @@ def is_frozen(control_group: str, root: Path = CGROUP_ROOT) -> bool:
     Unlike the property FreezerState, this costs PID 1 nothing. PID 1 freezes only in the unified hierarchy.
     """
     try:
-        events = _read(root / control_group.lstrip("/") / "cgroup.events")
+        events = _read(f"{root}/{control_group}/cgroup.events")
     except OSError:
         return False
     return "frozen 1" in (events or "").splitlines()
@@ -60,18 +62,19 @@ def hierarchies(root: Path) -> tuple[Path, ...]:
     return tuple(path for path in (root / "unified", root / "systemd") if (path / "cgroup.procs").exists())
 
 
-def holds_process(group: Path) -> bool:
+def holds_process(group: Path | str) -> bool:
     """Return whether the group in this directory, or a descendant, has a process. Raises IndefiniteError.
 
     Version 1 has no summary like cgroup.events, so all its descendants are checked.
     """
     try:
-        events = _read(group / "cgroup.events")
+        events = _read(f"{group}/cgroup.events")
         if events is not None:
             return "populated 1" in events.splitlines()
-        if (_read(group / "cgroup.procs") or "").strip():
+        if (_read(f"{group}/cgroup.procs") or "").strip():
             return True
-        below = sorted(entry for entry in group.iterdir() if entry.is_dir())
+        with os.scandir(group) as entries:
+            below = sorted(entry.path for entry in entries if entry.is_dir())
     except OSError as error:
         if error.errno in _GONE:
             return False
@@ -79,9 +82,9 @@ def holds_process(group: Path) -> bool:
     return any(holds_process(entry) for entry in below)
 
 
-def _read(path: Path) -> str | None:
+def _read(path: str) -> str | None:
     try:
-        return path.read_text(encoding="ascii")
+        return read_bytes(path).decode("ascii")
     except OSError as error:
         if error.errno in _GONE:
             return None

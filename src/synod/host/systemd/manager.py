@@ -20,6 +20,7 @@ from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.paths import Paths
+from synod.host.string_paths import exists
 from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
 from synod.host.systemd.cgroup import GROUPED
 from synod.host.systemd.job_history import JobHistory
@@ -383,8 +384,8 @@ class Manager:
     async def _watched_state(self, unit: UnitName) -> UnitState:
         """Read the state of a watched unit, with its last run if the stop of that is in question."""
         state = await self._cheapest_state(unit)
-        records = (self._paths.proved / state.unit, self._paths.in_use / state.unit)
-        if state.active_state != "inactive" or is_checked(unit) or not any(one.exists() for one in records):
+        records = (f"{self._paths.proved}/{state.unit}", f"{self._paths.in_use}/{state.unit}")
+        if state.active_state != "inactive" or is_checked(unit) or not any(map(exists, records)):
             return state
         full = await self.unit_state(unit)
         return replace(state, last_run=full.last_run) if full.active_state == "inactive" else full
