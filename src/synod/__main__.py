@@ -4,6 +4,8 @@
 import gc
 from typing import NoReturn
 
+from synod.scripts import run
+
 
 def start() -> NoReturn:
     """Import synodctl and run it."""
@@ -16,4 +18,4 @@ def start() -> NoReturn:
 
 
 if __name__ == "__main__":
-    start()
+    run("synodctl", start)

@@ -26,7 +26,6 @@ from synod.api.replies import (
     UnitInfo,
 )
 from synod.base.exits import ExitStatus
-from synod.cli import main
 from synod.cli.main import GROUPS, LATER, run
 from synod.cli.main import synodctl as verbs
 from synod.model.snapshot import encode_state
@@ -400,21 +399,6 @@ def test_the_line_in_help_is_the_verbs_own() -> None:
             command = verbs.get_command(context, name)
             assert command is not None
             assert command.get_short_help_str(limit=200) == line
-
-
-def test_a_missing_optional_package_is_named(synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(main, "LATER", {**LATER, "metrics": ("prometheus_client:metrics", "")})
-    monkeypatch.setitem(sys.modules, "prometheus_client", None)
-    assert "needs the package python3-prometheus-client" in synodctl("metrics").err
-
-
-def test_a_missing_module_of_a_verb_is_one_line(synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(main, "LATER", {**LATER, "lab": ("synod.cli.absent:lab", "")})
-    ran = synodctl("lab", "up")
-    assert (ran.status, ran.err) == (
-        1,
-        "synodctl: 'lab' needs the Python module 'synod.cli.absent'; install it\n",
-    )
 
 
 # As a process

@@ -9,6 +9,7 @@ from typing import Final
 
 from synod.early.standard_streams import ensure_standard_streams
 from synod.host.priority import lock_memory, share_nice_value
+from synod.scripts import run
 
 IMPORTS_NICE: Final = -8
 """The nice value during imports, which gives six times the CPU share of a normal service.
@@ -32,4 +33,4 @@ def start() -> None:
 
 
 if __name__ == "__main__":
-    start()
+    run("synodd", start)

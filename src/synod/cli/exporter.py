@@ -9,6 +9,7 @@ from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
 from synod.base.exits import ExitStatus
 from synod.cli.common import output
+from synod.cli.verbs.metrics.server import Server
 from synod.early.standard_streams import ensure_standard_streams
 
 
@@ -16,11 +17,6 @@ def main() -> int:
     """Serve the sockets that systemd has passed. Returns only if that is impossible."""
     ensure_standard_streams()
     log = partial(output.error, program="synod-exporter")
-    try:
-        from synod.cli.verbs.metrics.server import Server  # the package only recommends its library
-    except ModuleNotFoundError as error:
-        log(f"the Python module '{error.name}' is missing; install it, and restart synod-exporter.socket")
-        return ExitStatus.FAILURE
     listeners = [socket.socket(fileno=LISTEN_FDS_START + number) for number in range(listen_fds(True))]
     if {one.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) for one in listeners} != {1}:
         log("needs the sockets of ListenStream=; try: systemctl enable --now synod-exporter.socket")

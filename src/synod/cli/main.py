@@ -271,12 +271,6 @@ EVERYDAY: Final = (
 FORMER_NAMES: Final = {"log": "cluster-log"}
 """The verbs that were renamed. The former names keep working, and are not shown."""
 
-_OPTIONAL_PACKAGES: Final = {
-    "synod.lab": "synod-lab",
-    "prometheus_client": "python3-prometheus-client",
-}
-"""The packages of the modules that only some verbs import."""
-
 
 class Verbs(VerbGroup):
     """The verbs, some of which are imported on demand."""
@@ -291,12 +285,7 @@ class Verbs(VerbGroup):
         if cmd_name not in LATER:
             return super().get_command(ctx, cmd_name)
         module, _, attribute = LATER[cmd_name][0].partition(":")
-        try:
-            command: click.Command = getattr(import_module(module), attribute)
-        except ModuleNotFoundError as error:
-            if package := _OPTIONAL_PACKAGES.get(error.name or ""):
-                raise SynodError(f"'{cmd_name}' needs the package {package}; install it") from None
-            raise SynodError(f"'{cmd_name}' needs the Python module '{error.name}'; install it") from None
+        command: click.Command = getattr(import_module(module), attribute)
         if isinstance(command, click.Group):
             # The default differs between releases of click. A missing verb must be a usage error with all of
             # them.

@@ -155,7 +155,7 @@ def test_bash_completes_what_the_program_knows(lab: Lab, line: str, word: str) -
 def test_a_node_has_the_simulator_but_the_lab_is_a_package_of_its_own(lab: Lab, deb: Path) -> None:
     shell(lab, "python3 -c 'import synod.sim.world'")
     done = shell(lab, "synodctl lab up", check=False)
-    assert (done.returncode, done.stderr) == (1, "synodctl: 'lab' needs the package synod-lab; install it\n")
+    assert (done.returncode, done.stderr.partition("; ")[2]) == (1, "try: apt install synod-lab\n")
     shutil.copy(next(deb.parent.glob("synod-lab_*.deb")), Cluster(lab).path("node1", "/root/lab.deb"))
     # The node lacks systemd-container. The package replaces the fence agent that the lab has copied.
     shell(lab, "cp /usr/sbin/fence_synod_lab /root && dpkg --force-depends --install /root/lab.deb")
