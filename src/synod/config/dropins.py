@@ -33,7 +33,7 @@ class UnitIndex:
         for name, path in search.fragments.items():
             if path is not None:
                 with suppress(OSError):
-                    search.mask_if_empty(name, Path(search.content_path(path)).stat().st_size)
+                    search.mask_if_empty(name, os.stat(search.content_path(path)).st_size)
         self.fragments, self.dropin_files = search.fragments, search.dropin_files
         self.aliases, self.cluster_aliases = search.aliases, search.cluster_aliases
         self.resolve, self.cluster_name = search.resolve, search.cluster_name

@@ -12,10 +12,17 @@ table, and Python 3.12 never frees them.
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple, Self
 
 from synod.early.paths import AGENT_SOCKET, BOOTED, ENVIRONMENTS, GRANTS, HANDOVER, IN_USE, LEASE, MEMBER
+
+
+@lru_cache(maxsize=8)
+def _kept(root: Path, name: str) -> Path:
+    """For a path that the agent needs often. Otherwise pathlib would intern its last part anew each time."""
+    return root / name
 
 
 class ResourceFiles(NamedTuple):
@@ -70,7 +77,7 @@ class Paths:
     @property
     def in_use(self) -> Path:
         """A record for each unit whose resource may be in use; see early/in_use.py."""
-        return self.root / IN_USE
+        return _kept(self.root, IN_USE)
 
     @property
     def saved_states(self) -> Path:
@@ -205,7 +212,7 @@ class Paths:
     @property
     def fence_disk(self) -> Path:
         """Exists while synod-fence-disk.service runs."""
-        return self.root / "run/synod-fence-disk"
+        return _kept(self.root, "run/synod-fence-disk")
 
     @property
     def fence_disk_socket(self) -> Path:
@@ -290,7 +297,7 @@ class Paths:
     @property
     def resources(self) -> Path:
         """A directory for each OCF unit that has been started."""
-        return self.root / "run/synod-ocf"
+        return _kept(self.root, "run/synod-ocf")
 
     def resource_files(self, unit: str) -> ResourceFiles:
         """Return the paths of resource_saved(), of resource_socket() and of their directory, as strings."""

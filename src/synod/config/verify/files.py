@@ -109,13 +109,13 @@ def misplaced_keys(unit: LoadedUnit) -> Iterator[Finding]:
 def gate_removed(unit: LoadedUnit) -> Iterator[Finding]:
     """Report drop-ins that replace the generated drop-in or reset its conditions."""
     for file in unit.dropins:
-        path = Path(file.path)
-        if path.name == DROPIN and "run" not in path.parts[-5:-4]:
+        parts = file.path.split("/")
+        if parts[-1] == DROPIN and "run" not in parts[-5:-4]:
             message = "a drop-in of this name replaces the drop-in that the generator writes"
             yield finding(
                 "gate-removed", message, file=file.path, unit=unit.name, hint="rename or remove it"
             )
-        if path.name <= DROPIN:
+        if parts[-1] <= DROPIN:
             continue
         for line in file.assignments:
             if line.section == "Unit" and line.key.startswith("Condition") and not line.value:

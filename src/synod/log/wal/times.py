@@ -9,6 +9,7 @@ is unknown.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -35,6 +36,7 @@ class Line(NamedTuple):
     last: int
 
 
+@lru_cache(maxsize=8)  # called for each write
 def times_of(log: Path) -> Path:
     """Return the path of a log's time stamp file."""
     return log.with_name(log.name + ".times")
