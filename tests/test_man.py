@@ -11,6 +11,7 @@ from textwrap import dedent
 import click
 import pytest
 from docutils.core import publish_string
+from docutils.writers.manpage import Writer
 
 from conformance.outcome import read
 from conformance.table import table
@@ -63,7 +64,7 @@ def bold(text: str) -> list[str]:
 
 
 def roff(page: Path) -> str:
-    text: str = publish_string(page.read_text(), writer_name="manpage", settings_overrides=DOCUTILS)
+    text: str = publish_string(page.read_text(), writer=Writer(), settings_overrides=DOCUTILS)
     return text
 
 
@@ -83,9 +84,9 @@ def test_it_builds_and_lints(page: Path, tmp_path: Path) -> None:
     name, number = page.name.removesuffix(".rst").rsplit(".", 1)
     file = tmp_path / f"{name}.{number}"
     text = roff(page)
-    title = re.escape(name.upper()).replace(r"\-", r"\\?-")
+    title = re.escape(name).replace(r"\-", r"\\?-")
     header = rf'^\.TH "?{title}"? "?{number}"? "" "?{re.escape(__version__)}"? "?Synod"?$'
-    assert re.search(header, text, re.M)  # releases of docutils quote differently
+    assert re.search(header, text, re.M | re.I)  # releases of docutils differ in quotes and case
     file.write_text(text)
     if shutil.which("groff"):
         assert complaints("groff", "-man", "-ww", "-z", "-Tutf8", str(file)) == ("", "")
