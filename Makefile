@@ -334,7 +334,7 @@ PIP_INSTALL := -m pip install -q --disable-pip-version-check --upgrade
 $(VENV)/.ready: .python-version pyproject.toml $(wildcard tools/requirements*.txt) | host
 	python3 -m venv --clear $(VENV)
 	$(PYTHON) $(PIP_INSTALL) pip
-	$(PYTHON) $(PIP_INSTALL) --only-deps '.[agent,metrics]'
+	$(PYTHON) $(PIP_INSTALL) --only-deps '.[agent,lab,metrics]'
 	rm -rf src/*.egg-info
 	$(PYTHON) $(PIP_INSTALL) -r tools/requirements.txt
 	touch $@
