@@ -23,6 +23,7 @@ from synod.net.authority import (
     create_key,
     create_request,
     fingerprint,
+    fingerprints,
     issue,
     load_certificate,
     matches_key,
@@ -131,14 +132,14 @@ def test_renewal_is_due_in_the_last_third() -> None:
 
 
 @pytest.mark.parametrize("days", [-9, NODE_DAYS + 1, AUTHORITY_DAYS + 1])
-def test_a_renewed_certificate_differs_only_in_its_dates_and_outlasts_the_authority(days: int) -> None:
+def test_a_renewed_certificate_keeps_its_names_and_its_key_and_outlasts_the_authority(days: int) -> None:
     at = NOW + datetime.timedelta(days=days)
     renewed = renew(OURS, CERTIFICATE, at)
     assert renewal_due(CERTIFICATE, at)
     assert not renewal_due(renewed, at)
     assert verify_peer(renewed, OURS.certificate_pem, at=at) == "node1"
     assert fingerprint(renewed) == fingerprint(CERTIFICATE)
-    assert list(load_certificate(renewed).extensions) == list(load_certificate(CERTIFICATE).extensions)
+    assert list(load_certificate(renewed).extensions)[:-1] == list(load_certificate(CERTIFICATE).extensions)
 
 
 def test_openssl_agrees_on_the_chain_and_the_fingerprint(tmp_path: Path) -> None:
@@ -252,3 +253,27 @@ def test_a_damaged_authority_is_refused_or_proves_nothing_new(data: st.DataObjec
         cluster_of(bytes(der))
     except PeerError:
         return
+
+
+def test_a_renewed_certificate_keeps_both_fingerprints() -> None:
+    twice = renew(OURS, renew(OURS, CERTIFICATE, NOW), NOW)
+    whole = x509.load_pem_x509_certificate(CERTIFICATE).fingerprint(hashes.SHA256()).hex()
+    assert fingerprints(twice) == fingerprints(CERTIFICATE) == (fingerprint(CERTIFICATE), whole)
+
+
+def test_a_first_certificate_for_another_key_proves_nothing() -> None:
+    """A removed voter still has the authority's key, and the certificates of the members."""
+    renewed = x509.load_pem_x509_certificate(renew(OURS, CERTIFICATE, NOW))
+    builder = x509.CertificateBuilder(
+        issuer_name=renewed.issuer,
+        subject_name=renewed.subject,
+        public_key=ec.generate_private_key(ec.SECP256R1()).public_key(),
+        serial_number=1,
+        not_valid_before=NOW.replace(tzinfo=None),
+        not_valid_after=NOW.replace(tzinfo=None, year=2040),
+        extensions=list(renewed.extensions),
+    )
+    signed = builder.sign(serialization.load_pem_private_key(OURS.key_pem, None), hashes.SHA256())
+    other = signed.public_bytes(serialization.Encoding.PEM)
+    assert verify_peer(other, OURS.certificate_pem) == verify_peer(CERTIFICATE, OURS.certificate_pem)
+    assert not set(fingerprints(other)) & set(fingerprints(CERTIFICATE))

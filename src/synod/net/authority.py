@@ -48,6 +48,13 @@ _HOST_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?")
 _CURVE: Final = ec.SECP256R1()
 _PUSH_CONTEXT: Final = b"synod push 1\0"
 """Precedes a signed push, so that its signature is valid for nothing else that the authority signs."""
+_FIRST_CERTIFICATE: Final = x509.ObjectIdentifier(
+    "1.2.840.113556.1.8000.2554.33653.35059.33229.19552.38101.10068188.2469613"
+)
+"""The extension in which a renewed certificate has the node's first one, in DER.
+
+The number is made from a UUID. It is not below 2.25, because Debian 12's library reads no parts of 128 bits.
+"""
 _UNREADABLE: Final = (
     ValueError,
     TypeError,
@@ -142,11 +149,23 @@ def issue(
 def renew(authority: Authority, certificate: bytes, now: datetime.datetime) -> bytes:
     """Return a certificate, in PEM, with the same names and key as a node's old one, and new dates.
 
-    The caller must have verified the old certificate.
+    It contains the node's first certificate, for fingerprints(). The caller must have verified the old one.
     """
     old = load_certificate(certificate)
     names = list(_extension(old, x509.SubjectAlternativeName) or ())
-    return _sign(authority, NodeName(_common_name(old)), _public_key(old), names, now)
+    first = _first_certificate(old).public_bytes(serialization.Encoding.DER)
+    extension = x509.UnrecognizedExtension(_FIRST_CERTIFICATE, first)
+    return _sign(authority, NodeName(_common_name(old)), _public_key(old), names, now, extension)
+
+
+def _first_certificate(certificate: x509.Certificate) -> x509.Certificate:
+    """Return the certificate that renew() has put into this one, if it has the same key; else this one."""
+    for extension in certificate.extensions:
+        if extension.oid == _FIRST_CERTIFICATE:
+            first = x509.load_der_x509_certificate(extension.value.value)
+            if _public_key(first).public_numbers() == _public_key(certificate).public_numbers():
+                return first
+    return certificate
 
 
 def _sign(
@@ -155,6 +174,7 @@ def _sign(
     key: ec.EllipticCurvePublicKey,
     names: Sequence[x509.GeneralName],
     now: datetime.datetime | None,
+    *others: x509.ExtensionType,
 ) -> bytes:
     issuer = load_certificate(authority.certificate_pem)
     builder = _builder(_name(node), issuer.subject, key, NODE_DAYS, now)
@@ -165,6 +185,7 @@ def _sign(
         (x509.SubjectAlternativeName(names), False),
         (x509.SubjectKeyIdentifier.from_public_key(key), False),
         (x509.AuthorityKeyIdentifier.from_issuer_public_key(_public_key(issuer)), False),
+        *((other, False) for other in others),
     ):
         builder = builder.add_extension(extension, critical=critical)
     return _pem(builder.sign(_private_key(authority.key_pem), hashes.SHA256()))
@@ -230,6 +251,19 @@ def fingerprint(certificate: bytes) -> str:
         key = load_certificate(certificate).public_key()
         info = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return hashlib.sha256(info).hexdigest()
+
+
+def fingerprints(certificate: bytes) -> tuple[str, str]:
+    """Return the two values by which the log may list the node with this certificate. Raises PeerError.
+
+    The first is fingerprint(). The second is the SHA-256 of the node's whole first certificate, which the
+    prerelease has recorded (model/prerelease.py). No node can convert that, because it lacks its peers'
+    certificates. Both values prove the same key, and no certificate has the bytes of a key, so neither value
+    can be passed off as the other.
+    """
+    with _reading(PeerError("the certificate is damaged")):
+        first = _first_certificate(load_certificate(certificate))
+    return fingerprint(certificate), first.fingerprint(hashes.SHA256()).hex()
 
 
 def cluster_of(authority_certificate: bytes) -> Cluster:

@@ -92,7 +92,7 @@ class Acceptor(Protocol):
     """The receiver of the server's connections."""
 
     def accept_peer(
-        self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport
+        self, peer: NodeName, fingerprints: tuple[str, ...], transport: asyncio.Transport
     ) -> asyncio.Protocol:
         """Return the protocol for an authenticated peer's connection. Raise PeerError to refuse it."""
 
@@ -262,8 +262,8 @@ class StreamServer:
         stream = transport.get_extra_info("ssl_object")
         protocol, certificate = stream.selected_alpn_protocol(), stream.getpeercert(binary_form=True)
         if protocol == ALPN_PEER:
-            peer, certificate_fingerprint = peer_of(certificate, self._authority_pem)
-            transport.set_protocol(self._acceptor.accept_peer(peer, certificate_fingerprint, transport))
+            peer, fingerprints = peer_of(certificate, self._authority_pem)
+            transport.set_protocol(self._acceptor.accept_peer(peer, fingerprints, transport))
             return None
         if protocol in (ALPN_INQUIRY, ALPN_CALL):
             peer_of(certificate, self._authority_pem)  # refuses a client without a certificate

@@ -211,7 +211,7 @@ class StreamPool:
         for connection in self._connections(peer):
             if address is None and old is not None:
                 connection.close("the node is no longer a peer")
-            elif not self._is_allowed(peer, connection.certificate_fingerprint):
+            elif not self._is_member(peer, connection.fingerprints):
                 connection.close("the node is no longer a member")
             elif address != old and self._is_on_wrong_link(connection):
                 connection.close_on_purpose("the peer's addresses have changed")
@@ -389,14 +389,14 @@ class StreamPool:
         tls = transport.get_extra_info("ssl_object")
         if tls.selected_alpn_protocol() != ALPN_PEER:
             raise PeerError("the peer does not use Synod's protocol")
-        name, certificate = peer_of(tls.getpeercert(binary_form=True), self._authority_pem)
+        name, fingerprints = peer_of(tls.getpeercert(binary_form=True), self._authority_pem)
         if name != peer:
             raise PeerError(f"the peer is '{name}', expected '{peer}'")
         if not self._is_still_wanted(peer, hello):
             raise PeerError(_UNWANTED)
         others = (*self._attached(peer), *self._pending_dials(peer))
         stream = others[0].ours.stream if others else secrets.token_bytes(STREAM_ID_BYTES)
-        connection = self._open(peer, certificate, transport, is_outgoing=True)
+        connection = self._open(peer, fingerprints, transport, is_outgoing=True)
         connection.send_hello(hello._replace(stream=stream))
         return connection
 
@@ -405,16 +405,24 @@ class StreamPool:
             return self._wanted_kind(peer) is StreamKind.MESH and self.connection(peer, hello.link) is None
         return hello.purpose in (Purpose.IDENTIFY, self._purpose(peer))
 
+    def _is_member(self, peer: NodeName, fingerprints: tuple[str, ...]) -> bool:
+        return any(self._is_allowed(peer, one) for one in fingerprints)
+
     def _open(
-        self, peer: NodeName, certificate: str, transport: asyncio.Transport, *, is_outgoing: bool
+        self,
+        peer: NodeName,
+        fingerprints: tuple[str, ...],
+        transport: asyncio.Transport,
+        *,
+        is_outgoing: bool,
     ) -> Connection:
         is_own = peer == self.node
-        if not (certificate == self._own_fingerprint if is_own else self._is_allowed(peer, certificate)):
+        if not (self._own_fingerprint in fingerprints if is_own else self._is_member(peer, fingerprints)):
             raise PeerError(f"'{peer}' with this certificate is not a member")
         pending = self._unconfirmed.setdefault(peer, [])
         if len(pending) >= self.settings.strangers_per_address_max:
             raise PeerError(f"'{peer}' has too many unconfirmed connections")
-        connection = Connection(peer, certificate, transport, self, self.settings, is_outgoing=is_outgoing)
+        connection = Connection(peer, fingerprints, transport, self, self.settings, is_outgoing=is_outgoing)
         pending.append(connection)
         self.heartbeats.add(connection)
         return connection
@@ -422,10 +430,10 @@ class StreamPool:
     # Callbacks of the server
 
     def accept_peer(
-        self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport
+        self, peer: NodeName, fingerprints: tuple[str, ...], transport: asyncio.Transport
     ) -> asyncio.Protocol:
         """Accept the connection or the knock of an authenticated peer. Raise PeerError to refuse it."""
-        return self._open(peer, certificate_fingerprint, transport, is_outgoing=False)
+        return self._open(peer, fingerprints, transport, is_outgoing=False)
 
     def is_urgent(self, address: str) -> bool:
         """Return whether this node wants a stream to the peer at an address."""

@@ -20,7 +20,7 @@ from typing import Final
 from synod.base.errors import PeerError
 from synod.base.ids import NodeName
 from synod.early.system_calls import memfd_create
-from synod.net.authority import fingerprint, single_pem, verify_peer
+from synod.net.authority import fingerprints, single_pem, verify_peer
 from synod.net.keys import TlsIdentity
 
 ALPN_PEER: Final = "synod/1"
@@ -89,11 +89,11 @@ def pinned_context(protocol: int, key_pem: bytes, own: bytes, trusted: Iterable[
     return context
 
 
-def peer_of(certificate: bytes | None, authority_pem: bytes) -> tuple[NodeName, str]:
-    """Return the name and the fingerprint of a handshake's certificate (DER). Raise PeerError if invalid."""
+def peer_of(certificate: bytes | None, authority_pem: bytes) -> tuple[NodeName, tuple[str, ...]]:
+    """Return the name and the fingerprints() of a handshake's certificate (DER). Raises PeerError."""
     if not certificate:
         raise PeerError("the peer presented no certificate")
-    return verify_peer(certificate, authority_pem), fingerprint(certificate)
+    return verify_peer(certificate, authority_pem), fingerprints(certificate)
 
 
 def _context(protocol: int, identity: TlsIdentity) -> ssl.SSLContext:

@@ -125,8 +125,8 @@ class Calls:
             return Result(error=f"{error!s:.300}")
 
     def _identify(self, channel: Channel) -> Member:
-        name, fingerprint = peer_of(channel.certificate, self._authority_pem)
+        name, fingerprints = peer_of(channel.certificate, self._authority_pem)
         member = self._streams.member(name)
-        if member is None or member.fingerprint != fingerprint:
+        if member is None or member.fingerprint not in fingerprints:
             raise PeerError(f"'{name}' is not a member")
         return member

@@ -31,7 +31,15 @@ from synod.agent.member.streams import (
 )
 from synod.base.errors import PeerError, SynodError
 from synod.base.ids import NodeName
-from synod.net.authority import fingerprint, renew, renewal_due, single_pem, validity, verify_peer
+from synod.net.authority import (
+    fingerprint,
+    fingerprints,
+    renew,
+    renewal_due,
+    single_pem,
+    validity,
+    verify_peer,
+)
 from synod.net.keys import TlsIdentity, load_authority, save_identity
 
 CHECK_SEC: Final = 5.0
@@ -137,7 +145,7 @@ class CertificateRenewal:
         try:
             expected = None if is_forwarded else peer
             node = verify_peer(certificate, self._identity.authority_pem, expected=expected)
-            if not self._streams.is_allowed(node, fingerprint(certificate)):
+            if not self._streams.is_member(node, fingerprints(certificate)):
                 return
             if (authority := load_authority(self._directory)) is not None:
                 kind = FORWARDED_CERTIFICATE_KIND if is_forwarded else CERTIFICATE_KIND

@@ -38,7 +38,7 @@ from synod.log.raft.machine import Raft
 from synod.loop.tasks import spawn
 from synod.model.commands import NodeState, RequestedRole, SetAddress
 from synod.model.rows import is_address_list
-from synod.net.authority import fingerprint
+from synod.net.authority import fingerprints
 from synod.net.keys import TlsIdentity
 
 FIRST_SEC: Final = 0.1
@@ -109,7 +109,7 @@ class Discovery:
         self._link = link
         self._configured = address
         self._excluded = excluded
-        self._me = owner.membership.node, fingerprint(identity.certificate_pem)
+        self._fingerprints = fingerprints(identity.certificate_pem)
         self._inquiries = Inquiries(identity, self._report_to, self._heard)
         self._hints: dict[NodeName, str] = {}
         self._first_hand: dict[NodeName, Hint] = {}
@@ -277,13 +277,17 @@ class Discovery:
     async def _process_at(self, address: str) -> bytes:
         """Return the id of the process that runs as this node at an address, or b""."""
         answer = await self._inquiries.ask(address, self._owner.membership.port)
-        return answer[1].process if answer and (answer[0].node, answer[0].fingerprint) == self._me else b""
+        return answer[1].process if answer and self._is_own(answer[0]) else b""
+
+    def _is_own(self, party: Party) -> bool:
+        """Whether a party has this node's name and key."""
+        return party.node == self._owner.membership.node and self._fingerprints[0] in party.fingerprints
 
     async def _reconcile_log(self) -> None:
         """Commit this node's address, or call ``excluded`` if another machine has committed a newer one."""
         node, own = self._owner.node, self._owner.membership
         row = node.state.nodes.get(own.node)
-        if row is None or (row.name, row.fingerprint) != self._me:
+        if row is None or row.fingerprint not in self._fingerprints:
             return
         if row.address_serial > own.address_serial:
             self._displaced(row.address)
@@ -338,10 +342,10 @@ class Discovery:
                     "then join with a new token"
                 )
             )
-        return report if (party.node, party.fingerprint) == (member.name, member.fingerprint) else None
+        return report if party.node == member.name and member.fingerprint in party.fingerprints else None
 
     def _heard(self, party: Party, report: Report) -> None:
-        if not self._streams.is_allowed(party.node, party.fingerprint):
+        if not self._streams.is_member(party.node, party.fingerprints):
             return
         if is_address_list(report.address):
             self._streams.set_address(party.node, report.address, report.address_serial)
@@ -375,8 +379,8 @@ class Discovery:
         )
 
     def _report_to(self, party: Party) -> Report:
-        report, who = self.report, (party.node, party.fingerprint)
-        if who != self._me and not self._streams.is_allowed(*who):
+        report = self.report
+        if not self._is_own(party) and not self._streams.is_member(party.node, party.fingerprints):
             return Report(generation=report.generation, is_quorate=report.is_quorate)
         return replace(
             report, connected_process=self._streams.process_of(party.node), seen_address=party.address

@@ -62,7 +62,7 @@ class Party:
     """The other end of an inquiry: the name and the key of its certificate, and its address."""
 
     node: NodeName
-    fingerprint: str
+    fingerprints: tuple[str, ...]
     address: str
 
 
@@ -108,5 +108,5 @@ class Inquiries:
                 await channel.send_last(self._report(party))
 
     def _identify(self, channel: Channel) -> Party:
-        node, fingerprint = peer_of(channel.certificate, self._authority_pem)
-        return Party(node=node, fingerprint=fingerprint, address=channel.address)
+        node, fingerprints = peer_of(channel.certificate, self._authority_pem)
+        return Party(node=node, fingerprints=fingerprints, address=channel.address)

@@ -259,6 +259,10 @@ class Streams:
         member = self._members.get(name)
         return member is not None and member.fingerprint == fingerprint
 
+    def is_member(self, name: NodeName, fingerprints: Iterable[str]) -> bool:
+        """Return whether a member has this name, and a certificate with these fingerprints()."""
+        return any(self.is_allowed(name, one) for one in fingerprints)
+
     # Callbacks of the pool
 
     def on_connected(self, peer: NodeName) -> None:

@@ -35,7 +35,7 @@ from synod.model.generation import begin_generation, differences, forgotten_sinc
 from synod.model.rows import NodeRow
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
-from synod.net.authority import Authority, create_authority, fingerprint
+from synod.net.authority import Authority, create_authority, fingerprints
 from synod.net.files import read_file
 from synod.net.join import cluster_at
 from synod.net.keys import load_authority, load_identity
@@ -182,12 +182,14 @@ class Recovery:
             if not is_confirmed:
                 warnings = [*lost_changes(own.node, reports), *fact_notes(state, own.node)]
                 return {"lines": [*_consequences(state, own.node, reports), *warnings, *steps]}
+            keys = fingerprints(load_identity(self._files.keys).certificate_pem)
+            listed = [row.fingerprint for row in state.nodes.values() if row.fingerprint in keys]
             founder = NodeRow(
                 name=own.node,
                 address=own.address,
                 port=own.port,
                 address_serial=own.address_serial,
-                fingerprint=fingerprint(load_identity(self._files.keys).certificate_pem),
+                fingerprint=(*listed, *keys)[0],
             )
             begin_generation(state, founder, index, running=node.view.boot if node.may_run_exclusive else "")
             return self._begin(state, steps)

@@ -18,7 +18,7 @@ from synod.agent.sites.wire import OPEN_SEC, Endpoint, open_channel, parse_endpo
 from synod.base.errors import PeerError
 from synod.base.links import LINKS_MAX
 from synod.model.sites.registry import Site
-from synod.net.authority import fingerprint, verify_peer
+from synod.net.authority import fingerprints, verify_peer
 from synod.net.channel import Channel
 from synod.net.keys import TlsIdentity
 from synod.net.tls import ALPN_SITE, client_context
@@ -76,8 +76,8 @@ class Directory:
 
     def may_speak(self, site: str, certificate: bytes) -> bool:
         """Return whether the node with this certificate speaks for a site."""
-        key = fingerprint(certificate)
-        return any(one.fingerprint == key for one in self.listed(site) + self._referred(site))
+        keys = fingerprints(certificate)
+        return any(one.fingerprint in keys for one in self.listed(site) + self._referred(site))
 
     async def connect(self, site: str, endpoint: Endpoint) -> Channel:
         """Connect to a node of a site, and authenticate it. Raises FAILURES, and has no timeout."""
@@ -87,7 +87,7 @@ class Directory:
             trusting = replace(self._identity, authority_pem=self.sites[site].ca)
             self._contexts[site] = client_context(trusting, ALPN_SITE)
         channel = await open_channel(endpoint.host, endpoint.port, self._contexts[site])
-        if not channel.certificate or fingerprint(channel.certificate) != endpoint.fingerprint:
+        if not channel.certificate or endpoint.fingerprint not in fingerprints(channel.certificate):
             channel.close()
             raise PeerError("another node answers at this address")
         return channel

@@ -74,7 +74,7 @@ class Connection(asyncio.Protocol):
     def __init__(
         self,
         peer: NodeName,
-        certificate_fingerprint: str,
+        fingerprints: tuple[str, ...],
         transport: asyncio.Transport,
         owner: ConnectionOwner,
         settings: StreamSettings,
@@ -84,7 +84,7 @@ class Connection(asyncio.Protocol):
         self.peer = peer
         self.is_outgoing = is_outgoing
         self.address = plain_address((transport.get_extra_info("peername") or ("-",))[0])
-        self.certificate_fingerprint = certificate_fingerprint
+        self.fingerprints = fingerprints
         self.ours = self.theirs = Hello()
         """The hello of each end, once it is sent or received."""
         self.kind = StreamKind.MESH
