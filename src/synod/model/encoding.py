@@ -4,6 +4,7 @@
 from typing import Final, get_args
 
 from synod.base.codec import Codec, MalformedError
+from synod.model import prerelease
 from synod.model.commands import COMMAND_BYTES_MAX, Command, NewGrant, Observation, Revocation, SpecReport
 from synod.model.spec import UnitSpec
 
@@ -33,4 +34,4 @@ def decode_command(payload: bytes) -> Command:
     command = COMMANDS.decode(payload)
     if not isinstance(command, Command):
         raise MalformedError(f"a {type(command).__name__} is not a command, only a part of a command")
-    return command
+    return prerelease.with_level(command, payload)

@@ -45,6 +45,8 @@ LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
 """The default of LeaseSec=: the shortest lease in whole seconds that outlasts an outage of 3 s, a pause of
 2 s and the restart of a hung agent, each with a margin (engine/fencing/lease.py)."""
+PRERELEASE_LEVEL: Final = 0
+"""``NodeRow.level`` of a node of the prerelease, until a later agent registers (prerelease.py)."""
 RESUME_CONFIRMED_LEVEL: Final = 2
 """The feature level from which ``NodeRow.ignores_disk`` is recorded."""
 LEASED_SHUTDOWN_LEVEL: Final = 2
@@ -604,8 +606,12 @@ class NodeRow:
 
     @property
     def is_worker(self) -> bool:
-        """Whether the node is neither a witness nor has left, so that its unit files matter."""
-        return self.role is not RequestedRole.WITNESS and self.state is not NodeState.LEFT
+        """Whether the node is neither a witness nor has left, so that its unit files matter.
+
+        In the prerelease, those of a witness mattered too.
+        """
+        counts = self.role is not RequestedRole.WITNESS or self.level == PRERELEASE_LEVEL
+        return counts and self.state is not NodeState.LEFT
 
     @property
     def state_text(self) -> str:

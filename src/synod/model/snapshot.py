@@ -24,6 +24,7 @@ import msgpack
 from synod.base.codec import MalformedError, require_complete, values_getter
 from synod.base.ids import NodeName, UnitName
 from synod.base.node_map import NodeMap, NodeSet, from_bitmap, to_bitmap
+from synod.model import prerelease
 from synod.model.adoption import adopted_digest
 from synod.model.applications import Applications, decode_applications
 from synod.model.attributes import Condition, Operator, Preference
@@ -47,7 +48,7 @@ from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
 from synod.model.job_notes import JobNote
 from synod.model.placement import Affinity, Share, Spread, Use
-from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
+from synod.model.rows import PRERELEASE_LEVEL, FailCount, Failure, Grant, NodeRow, Row
 from synod.model.sites.attributes import spread_attributes
 from synod.model.sites.table import SiteTable, decode_site_table
 from synod.model.spec import AFFINITY_FIELDS, Reaction, UnitSpec
@@ -206,7 +207,11 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     facts, nodes, alarms = head
     named = _named(_FACTS, facts)
     named["tickets"] = {name: _make(Ticket, ticket) for name, ticket in named.get("tickets", {}).items()}
-    named["tokens"] = {name: _token_in(token) for name, token in named.get("tokens", {}).items()}
+    is_prerelease = prerelease.has_written(facts)
+    named["tokens"] = {
+        name: prerelease.token_in(name, token) if is_prerelease else _token_in(token)
+        for name, token in named.get("tokens", {}).items()
+    }
     named["files"] = _files_in(named.get("files", ()))
     named["mesh"] = tuple(named.get("mesh", ()))
     recorded = named.get("recorded_facts", ())
@@ -219,6 +224,8 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
         named["sites"] = decode_site_table(named["sites"])
     state = ClusterState(**named)
     state.nodes = {node.name: node for node in map(_node_in, nodes)}
+    for node in state.nodes.values() if is_prerelease else ():
+        node.level = PRERELEASE_LEVEL
     spread_attributes(state.sites.name, state.tickets, state.nodes)
     state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]
     node_set = cache(lambda bitmap: frozenset(from_bitmap(state.nodes, bitmap)))

@@ -19,7 +19,7 @@ from typing import assert_never
 
 from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_unit_name, state_word
-from synod.model import adoption, disk_rules, failback, members, parents
+from synod.model import adoption, disk_rules, failback, members, parents, prerelease
 from synod.model.addresses import OWNER_LEVEL, Addresses
 from synod.model.adoption import SURPLUS_LEVEL, Annotations, end_surplus
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
@@ -109,7 +109,14 @@ from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules, attribute_change
 from synod.model.providers import Occasion, Providers
-from synod.model.rows import LEASED_SHUTDOWN_LEVEL, RESUME_CONFIRMED_LEVEL, NodeRow, Row, barred
+from synod.model.rows import (
+    LEASED_SHUTDOWN_LEVEL,
+    PRERELEASE_LEVEL,
+    RESUME_CONFIRMED_LEVEL,
+    NodeRow,
+    Row,
+    barred,
+)
 from synod.model.sites.attributes import spread_attributes, with_nodes
 from synod.model.sites.table import SiteTable
 from synod.model.spec_index import Edges, SpecIndex
@@ -212,6 +219,7 @@ class ClusterState:
             change = replace(change, units=tuple(dict.fromkeys((*change.units, *started))))
         change = self._with_failbacks(self._with_addresses(command, change, index))
         self.applied = index
+        self._clear_later_fields()
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
             change = with_nodes(change, nodes, self.rows, self.edges)
@@ -230,6 +238,15 @@ class ClusterState:
         if change.nodes:
             self._follow_members()
         return change
+
+    @property
+    def _is_prerelease(self) -> bool:
+        return prerelease.is_in_effect(self.nodes)
+
+    def _clear_later_fields(self) -> None:
+        if self._is_prerelease:
+            self.pause_index = 0
+            prerelease.clear_later_fields(self.nodes.values())
 
     def _follow_members(self) -> None:
         """Raise the feature level if all members allow it, and number the members that have no number."""
@@ -328,6 +345,8 @@ class ClusterState:
                 return self._level_refusal(command)
             case SetTicket() if command.verb.changes_holder and self.sites.registry.ticket(command.ticket):
                 return f"the sites now share the ticket '{command.ticket}'; repeat the command"
+            case Alarm() if self._is_prerelease:
+                return ""
             case Alarm() if max(map(len, (command.node, command.unit, command.text))) > ALARM_LENGTH_MAX:
                 return "the alarm is too long"
             case NoteJobs(note=note) if (
@@ -344,7 +363,7 @@ class ClusterState:
                 return ""
 
     def _level_refusal(self, command: Join | SetNode) -> str:
-        if command.level is None or command.level >= self.level:
+        if command.level is None or command.level >= self.level or prerelease.admits(self.nodes, command):
             return ""
         return (
             f"'{command.node}' supports feature level {command.level}, but the cluster has level "
@@ -455,6 +474,9 @@ class ClusterState:
             case CloseLog():
                 self.successor = command.successor
                 return Change()
+            case Alarm() if self._is_prerelease:
+                self.alarms = prerelease.with_alarm(self.alarms, command, index)
+                return Change(units=(command.unit,))
             case Alarm() | ClearAlarm() | AcknowledgeAlarms():
                 self.alarms = apply_alarm_command(self.alarms, command, index)
                 return Change(units=(command.unit,) if isinstance(command, Alarm) else ())
@@ -560,7 +582,11 @@ class ClusterState:
             return Change(refusal=f"'{command.node}' became {state_word(row.state)} by a later log entry")
         if row.state is NodeState.FENCED and command.boot in ("", row.boot):
             return Change(refusal=f"this incarnation of '{command.node}' was fenced and cannot return")
-        if command.boot and self.awaits_proof(row, command.boot, command.origin):
+        if row.level == PRERELEASE_LEVEL and not row.hardware:
+            row.hardware = command.origin.hardware  # it recorded none, so the node would count as a copy
+        # The prerelease took a new boot id for proof.
+        needs_proof = command.boot and command.level != PRERELEASE_LEVEL
+        if needs_proof and self.awaits_proof(row, command.boot, command.origin):
             row.newcomer = command.origin.hardware
             if row.state is NodeState.LOST:
                 return Change(nodes=(command.node,))
@@ -769,6 +795,8 @@ class ClusterState:
         if obstacle:
             return Change(refusal=f"'{command.unit}' may not run on '{command.node}': {obstacle}")
         units = record_move(self.rows, command, index)
+        if self._is_prerelease:
+            prerelease.correct_pin(row, command.node)
         for unit in units if self.level >= FAILBACK_LEVEL else ():
             self.rows[unit].may_fail_back = False
         return Change(units=units)
@@ -790,12 +818,14 @@ class ClusterState:
         if row is None or grant is None or grant.epoch != command.epoch:
             refusal = f"'{command.node}' does not hold epoch {command.epoch} of '{command.unit}'"
             return Change(refusal=refusal)
-        command, followers = end_move(self.rows, self.edges, grant, command)
+        level, followers = PRERELEASE_LEVEL if self._is_prerelease else self.level, list[UnitName]()
+        if level > PRERELEASE_LEVEL:
+            command, followers = end_move(self.rows, self.edges, grant, command)
         release(row, grant, self.nodes[command.node], command)
         transaction = self._transaction(index)
         if row.desired is Desired.STARTED and command.ending is not StopReason.STOPPED:
             is_upheld = transaction.is_upheld(row.unit)
-            note_failure(row, self.nodes, self.specs, command, level=self.level, is_upheld=is_upheld)
+            note_failure(row, self.nodes, self.specs, command, level=level, is_upheld=is_upheld)
         has_run = command.was_up or (command.ending is not StopReason.STOPPED and not command.was_skipped)
         transaction.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
         transaction.settle()

@@ -36,7 +36,7 @@ from synod.model.commands import (
     Retry,
     StopReason,
 )
-from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row, barred
+from synod.model.rows import PRERELEASE_LEVEL, FailCount, Failure, Grant, NodeRow, Row, barred
 from synod.model.spec import FAILURE_EXPIRE_DEFAULT, Reaction
 from synod.model.spec_index import SpecIndex
 
@@ -121,7 +121,8 @@ def note_failure(
     spec, has_failed, has_retries = row.spec, release.ending is StopReason.FAILED, level >= RETRY_LEVEL
     must_stay_active = has_retries and is_loss(release)
     is_first_start = not (row.has_been_up or is_upheld)
-    is_final = is_first_start and (release.is_failed_oneshot or row.is_left_alone) and not must_stay_active
+    has_one_attempt = release.is_failed_oneshot or row.is_left_alone or level == PRERELEASE_LEVEL
+    is_final = is_first_start and has_one_attempt and not must_stay_active
     is_counted = spec is not None and spec.failure_limit > 0 and not is_final
     is_recovered = spec is not None and spec.when_failed is Reaction.RECOVER
     if is_counted and (is_recovered if has_failed else is_upheld or (is_recovered and must_stay_active)):
