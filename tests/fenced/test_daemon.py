@@ -111,7 +111,7 @@ async def test_fencing_does_not_need_the_history_file(daemon: FenceDaemon, fault
     daemon.kill()
     file = daemon.paths.fence_history
     file.parent.mkdir(parents=True)
-    damage = partial(Path.write_text, data='[{"outcome": 1}]')
+    damage = partial(Path.write_text, data='[{"outcome": ')
     {"hangs": os.mkfifo, "fails": Path.mkdir, "is damaged": damage}[fault](file)
     daemon.start()
     assert (await call(daemon, "Switch", node="a", action="off"))["outcome"] == "confirmed"

@@ -51,6 +51,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "fence_disk_warning": "/run/synod-fence-disk/warning",
         "fence_disk_socket": "/run/synod-fence-disk/socket",
         "keys": "/var/lib/synod/tls",
+        "checked_version": "/run/synod/checked-version",
         "push_trigger": "/run/synod/push-trigger",
         "record": "/var/lib/synod/etcd",
         "configuration": "/etc/synod",

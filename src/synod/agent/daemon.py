@@ -45,6 +45,7 @@ from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Membership, MembershipFiles
 from synod.agent.member.runtime import GUARD_SEC, RunningMember, as_error
 from synod.agent.recovery.generation import complete_generation
+from synod.agent.recovery.stored_versions import require_known
 from synod.agent.recovery.verbs import Recovery
 from synod.api.replies import Founded, Joined
 from synod.base.errors import (
@@ -225,6 +226,7 @@ class Daemon:
         if not self._startup.check():
             await self._stop()
             self._reexecute()
+        require_known(self._paths)
         if self.files.recovery.exists():
             await self._bus.wait_connected()
             await complete_generation(self.files, self.daemon_reload)

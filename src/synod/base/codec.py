@@ -122,6 +122,25 @@ class Codec:
         return self._decode_tagged(tree)
 
 
+def is_intact(data: bytes) -> bool:
+    """Return whether data consists of whole arrays, and the first begins with a tag or a format number.
+
+    For a file without a checksum, that tells an unknown version from damage.
+    """
+    reader = msgpack.Unpacker(max_buffer_size=max(len(data), 1))
+    reader.feed(data)
+    try:
+        count, first = reader.read_array_header() - 1, reader.unpack()
+        while True:
+            for _ in range(count):
+                reader.skip()
+            if reader.tell() == len(data):
+                return count >= 0 and type(first) is int
+            count = reader.read_array_header()
+    except (ValueError, TypeError, msgpack.UnpackException):
+        return False
+
+
 def require_complete(data: bytes) -> None:
     """Raise MalformedError unless the data is short, or consists of whole MessagePack values.
 

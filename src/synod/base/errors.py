@@ -101,6 +101,19 @@ class LostError(StorageError):
     """This node's persistent data is missing, is damaged or belongs to another node. A retry cannot help."""
 
 
+class UnknownVersionError(LostError):
+    """A stored file is intact, but has a format, a field or a value that this version does not know.
+
+    The file must stay as it is. It is *damaged* only if a checksum or its syntax shows that.
+    """
+
+    def __init__(self, file: object, detail: object) -> None:
+        super().__init__(
+            f"'{file}' is of an unknown version, probably a newer one ({detail}); "
+            "it is left as it is; install the version of Synod that wrote it"
+        )
+
+
 class CopyError(LostError):
     """Another machine is the member whose keys this machine has (docs/safety.md, 4.7)."""
 

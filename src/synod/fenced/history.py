@@ -9,12 +9,12 @@ import json
 import logging
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from synod.base.errors import NotConfiguredError, StorageError
+from synod.base.errors import NotConfiguredError, StorageError, UnknownVersionError
 from synod.fence.core.results import Outcome
 from synod.loop.tasks import spawn
-from synod.net.files import read_file, write_file
+from synod.net.files import read_json, write_file
 
 RECORDS_MAX: Final = 250
 """Few enough to rewrite the whole file for each change."""
@@ -55,7 +55,7 @@ class History:
     def __init__(self, file: Path) -> None:
         self._file = file
         self._records: list[Record] = []
-        self._is_saved = True
+        self._is_saved = self._may_write = True
         self._problem = ""
         self._loading = self._writing = spawn(self._load())
 
@@ -86,17 +86,20 @@ class History:
 
     async def _load(self) -> None:
         try:
-            rows = json.loads(await asyncio.to_thread(read_file, self._file, _FILE_BYTES_MAX))
-            self._records[:0] = [_restored(Record(**row)) for row in rows]
+            records = await asyncio.to_thread(read_json, self._file, _FILE_BYTES_MAX, _build)
+            self._records[:0] = records
         except NotConfiguredError:
             pass
-        except (StorageError, ValueError, TypeError) as error:
+        except UnknownVersionError as error:
+            self._may_write = False
+            _logger.warning("Not saving the history: %s", error)
+        except (StorageError, ValueError) as error:
             _logger.warning("Cannot use %s, beginning a new history: %s", self._file, error)
 
     async def _save(self) -> None:
         records = await self.records()
         try:
-            while not self._is_saved:
+            while self._may_write and not self._is_saved:
                 self._is_saved = True
                 await asyncio.to_thread(write_file, self._file, json.dumps(records, default=vars).encode())
             self._problem = ""
@@ -104,6 +107,10 @@ class History:
             if str(error) != self._problem:
                 _logger.warning("Cannot save the history, retrying: %s", error)
             self._is_saved, self._problem = False, str(error)
+
+
+def _build(rows: Any) -> list[Record]:
+    return [_restored(Record(**row)) for row in rows]
 
 
 def _restored(record: Record) -> Record:

@@ -10,10 +10,10 @@ import logging
 from pathlib import Path
 from typing import Final
 
-from synod.base.errors import NotConfiguredError, StorageError
+from synod.base.errors import NotConfiguredError, StorageError, UnknownVersionError
 from synod.fence.core.protocol import Device
 from synod.loop.tasks import spawn
-from synod.net.files import read_file, write_file
+from synod.net.files import map_of, read_json, write_file
 
 _FILE_BYTES_MAX: Final = 8 << 20
 
@@ -26,11 +26,15 @@ class SeenOn:
     def __init__(self, file: Path) -> None:
         self._file = file
         self._digests: dict[str, str] = {}
+        self._may_write = True
         try:
-            self._digests = dict(json.loads(read_file(file, _FILE_BYTES_MAX)))
+            self._digests = read_json(file, _FILE_BYTES_MAX, lambda value: map_of(str, value))
         except NotConfiguredError:
             pass
-        except (StorageError, ValueError, TypeError) as error:
+        except UnknownVersionError as error:
+            self._may_write = False
+            _logger.warning("Not saving which nodes were reported as on: %s", error)
+        except (StorageError, ValueError) as error:
             _logger.warning("Cannot use %s; run 'fencectl verify' while the nodes are on: %s", file, error)
         self._saved = dict(self._digests)
         self._problem = ""
@@ -53,7 +57,7 @@ class SeenOn:
 
     async def _save(self) -> None:
         try:
-            while self._saved != (digests := dict(self._digests)):
+            while self._may_write and self._saved != (digests := dict(self._digests)):
                 await asyncio.to_thread(write_file, self._file, json.dumps(digests, indent=1).encode())
                 self._saved, self._problem = digests, ""
         except StorageError as error:

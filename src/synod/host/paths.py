@@ -135,6 +135,11 @@ class Paths:
         return self.runtime / "starts"
 
     @property
+    def checked_version(self) -> Path:
+        """The version of the last agent of this boot that has found the persistent state readable."""
+        return self.runtime / "checked-version"
+
+    @property
     def push_trigger(self) -> Path:
         """Written when this site may have something new to push. synod-push@.path watches it."""
         return self.runtime / "push-trigger"

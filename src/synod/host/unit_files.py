@@ -20,14 +20,16 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from synod.base.errors import RefusedError, StorageError
+from synod.base.errors import NotConfiguredError, RefusedError, StorageError, UnknownVersionError
 from synod.host.paths import Paths
 from synod.model.files.names import SITE_VARIABLES, is_quadlet, name_problem
 from synod.model.files.store import Files
-from synod.net.files import remove_file, sync_directory, write_file
+from synod.net.files import map_of, read_json, remove_file, sync_directory, write_file
 
 _MODE: Final = 0o644
 _DIRECTORY_MODE: Final = 0o755
+_RECORD_BYTES_MAX: Final = 16 << 20
+"""Enough for the names and digests of 50,000 files."""
 
 
 def path_of(paths: Paths, name: str) -> Path:
@@ -52,23 +54,28 @@ def digest(data: bytes) -> str:
 def foreign(paths: Paths, digests: Mapping[str, str]) -> list[str]:
     """List the names whose file is foreign, and does not have the given digest. Raises StorageError."""
     try:
-        installed = _installed(paths)
+        installed = read_installed(paths)
         present = {name: digest(data) for name in digests if (data := _read(path_of(paths, name)))}
     except OSError as error:
         raise StorageError(f"cannot read '{error.filename}': {error.strerror}") from error
     return [name for name, found in present.items() if found not in (digests[name], installed.get(name))]
 
 
-def _installed(paths: Paths) -> dict[str, str]:
-    """Return the recorded digests. Without a valid record every file is foreign, which loses nothing."""
+def read_installed(paths: Paths) -> dict[str, str]:
+    """Return the recorded digests. Raises UnknownVersionError.
+
+    If the record is missing or damaged, every file is foreign, which loses nothing.
+    """
     try:
-        return dict(json.loads(paths.installed_files.read_bytes()))
-    except (OSError, ValueError, TypeError):
+        return read_json(paths.installed_files, _RECORD_BYTES_MAX, lambda value: map_of(str, value))
+    except UnknownVersionError:
+        raise
+    except (NotConfiguredError, StorageError, ValueError):
         return {}
 
 
 def _record(paths: Paths, files: Files) -> None:
-    before = _installed(paths)
+    before = read_installed(paths)
     after = {name: one for name, one in before.items() if name not in files}
     after |= {name: digest(data) for name, data in files.items() if data is not None}
     if after != before:
@@ -151,14 +158,20 @@ def roll_back(paths: Paths) -> list[str]:
         return _roll_back(paths)
 
 
-def _roll_back(paths: Paths) -> list[str]:
-    record = _read(paths.undo_record)
-    if record is None:
-        return []
+def read_undo_record(paths: Paths) -> dict[str, bool] | None:
+    """Return which files of an interrupted transaction existed; None without one. Raises StorageError."""
     try:
-        existed: dict[str, bool] = dict(json.loads(record))
-    except (ValueError, TypeError):
+        return read_json(paths.undo_record, _RECORD_BYTES_MAX, lambda value: map_of(bool, value))
+    except NotConfiguredError:
+        return None
+    except ValueError:
         raise StorageError(f"'{paths.undo_record}' is damaged; delete it, and repeat the apply") from None
+
+
+def _roll_back(paths: Paths) -> list[str]:
+    existed = read_undo_record(paths)
+    if existed is None:
+        return []
     for name in reversed(existed):
         path = path_of(paths, name)
         copy = _hidden(path, "old")

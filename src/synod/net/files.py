@@ -4,14 +4,18 @@
 A file is replaced by rename(2), with an fsync(2) of the new file before and of the directory after.
 """
 
+import json
 import os
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, TypeVar
 
-from synod.base.errors import NotConfiguredError, StorageError
+from synod.base.errors import NotConfiguredError, StorageError, UnknownVersionError
 
 PRIVATE: Final = 0o600
 PRIVATE_DIRECTORY: Final = 0o700
+
+_T = TypeVar("_T")
 
 
 def write_file(path: Path, data: bytes, mode: int = PRIVATE) -> None:
@@ -52,6 +56,27 @@ def read_file(path: Path, bytes_max: int) -> bytes:
     if len(data) > bytes_max:
         raise StorageError(f"'{path}' is longer than {bytes_max} bytes; restore it from a backup")
     return data
+
+
+def read_json(path: Path, bytes_max: int, build: Callable[[Any], _T]) -> _T:
+    """Return what ``build`` makes of the value in a JSON file.
+
+    Raises as read_file() does, ValueError if the file is damaged and thus not JSON, and UnknownVersionError
+    if the value does not have the shape that ``build`` expects.
+    """
+    value = json.loads(read_file(path, bytes_max))
+    try:
+        return build(value)
+    except (ValueError, TypeError, LookupError, AttributeError) as error:
+        raise UnknownVersionError(path, f"{type(error).__name__}: {error!s:.100}") from None
+
+
+def map_of(kind: type[_T], value: Any) -> dict[str, _T]:
+    """Return a JSON object whose values all have one type, for read_json()."""
+    for name, item in value.items():
+        if not isinstance(item, kind):
+            raise TypeError(f"the value of {name!r} is not a {kind.__name__}")
+    return dict(value)
 
 
 def remove_file(path: Path) -> None:

@@ -9,14 +9,16 @@ Disk and wire use the same encoding: tags are never reused, and new fields go la
 """
 
 import secrets
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
-from synod.base.codec import Codec, MalformedError
-from synod.base.errors import NotConfiguredError
+from synod.base.codec import Codec, MalformedError, is_intact
+from synod.base.errors import NotConfiguredError, UnknownVersionError
 from synod.base.ids import NodeName
+from synod.net import prerelease
 from synod.net.files import read_file, remove_file, write_file
 from synod.net.sealed import SECRET_BYTES, GossipKey
 
@@ -123,8 +125,18 @@ def new_ring(generation: int) -> KeyRing:
 def load_ring(directory: Path) -> KeyRing:
     """Return the stored ring, or a private ring if the file is missing or damaged. Raises StorageError."""
     try:
-        ring = decode_keys(read_file(directory / _FILE, KEYS_BYTES_MAX))
-    except (NotConfiguredError, MalformedError):
+        data = read_file(directory / _FILE, KEYS_BYTES_MAX)
+    except NotConfiguredError:
+        return new_ring(PRIVATE)
+    with suppress(ValueError):
+        old = prerelease.decode_ring(data)
+        stage = Stage.RETIRED if len(old.keys) == 1 else Stage.USED
+        return KeyRing(generation=old.generation, keys=old.keys, index=old.index, stage=stage)
+    try:
+        ring = decode_keys(data)
+    except MalformedError as error:
+        if is_intact(data):
+            raise UnknownVersionError(directory / _FILE, error) from None
         return new_ring(PRIVATE)
     return ring if isinstance(ring, KeyRing) else new_ring(PRIVATE)
 

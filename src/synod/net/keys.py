@@ -15,12 +15,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from synod.base.errors import LostError
+from synod.base.errors import LostError, UnknownVersionError
 from synod.base.ids import NodeName
 from synod.net.authority import Authority, matches_key, verify_peer
 from synod.net.files import read_file, write_file
 
 _FILE_BYTES_MAX: Final = 64 << 10
+_BLOCKS: Final = {b"PRIVATE KEY", b"CERTIFICATE"}
 _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n?", re.DOTALL)
 
 
@@ -54,7 +55,9 @@ def load_identity(directory: Path) -> TlsIdentity:
     path = directory / "node.pem"
     blocks = {match[1]: match[0] for match in _PEM.finditer(read_file(path, _FILE_BYTES_MAX))}
     authority_pem = read_file(directory / "authority.pem", _FILE_BYTES_MAX)
-    if blocks.keys() != {b"PRIVATE KEY", b"CERTIFICATE"}:
+    if unknown := sorted(blocks.keys() - _BLOCKS):
+        raise UnknownVersionError(path, f"it has a block '{unknown[0].decode()}'")
+    if blocks.keys() != _BLOCKS:
         raise LostError(f"'{path}' does not hold one key and one certificate; restore it or join again")
     identity = TlsIdentity(
         authority_pem=authority_pem, certificate_pem=blocks[b"CERTIFICATE"], key_pem=blocks[b"PRIVATE KEY"]

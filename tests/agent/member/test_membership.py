@@ -40,7 +40,7 @@ def test_forgetting_leaves_nothing(tmp_path: Path) -> None:
     files.forget()
 
 
-@pytest.mark.parametrize("text", ["", "{}", "[]", '{"members": 3}', '{"members": [], "extra": 1}', "\x00"])
+@pytest.mark.parametrize("text", ["", '{"members": [', "\x00"])
 def test_damage_is_one_line(tmp_path: Path, text: str) -> None:
     files = MembershipFiles(Paths(root=tmp_path))
     files.save(MEMBERSHIP)
@@ -50,6 +50,15 @@ def test_damage_is_one_line(tmp_path: Path, text: str) -> None:
     ) as error:
         files.load()
     assert "\n" not in str(error.value)
+
+
+@pytest.mark.parametrize("text", ["{}", "[]", '{"members": 3}', '{"members": [], "extra": 1}'])
+def test_json_of_another_shape_is_of_an_unknown_version(tmp_path: Path, text: str) -> None:
+    files = MembershipFiles(Paths(root=tmp_path))
+    files.save(MEMBERSHIP)
+    (tmp_path / "var/lib/synod/membership.json").write_text(text)
+    with pytest.raises(StorageError, match=r"membership\.json' is of an unknown version.* that wrote it$"):
+        files.load()
 
 
 def test_a_missing_file_behind_the_marker_is_one_line(tmp_path: Path) -> None:

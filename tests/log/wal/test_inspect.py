@@ -104,7 +104,7 @@ def test_dump_shows_what_is_whole_and_then_where_the_damage_is(log: Path) -> Non
 
 def test_what_is_no_command_is_named(log: Path) -> None:
     assert not look_back(log, Index(1), agreed=2).state.rows
-    with pytest.raises(StorageError, match=r"entry 2 in .* cannot be read"):
+    with pytest.raises(StorageError, match=r"unknown version.*entry 2 cannot be read"):
         look_back(log, Index(2), agreed=2)
 
 

@@ -9,7 +9,7 @@ import secrets
 import shutil
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
 from functools import cache
@@ -18,11 +18,13 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
-from synod.base.errors import StorageError
+from synod.base.errors import StorageError, UnknownVersionError
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.status.event_history import QUORUM_GRACE_USEC
 from synod.model.events.records import EventKind
 
+FORMAT: Final = 1
+"""The user_version of the database. Raise it for any change that an older program would misread."""
 RECORDS_MAX: Final = 250_000
 """Bounds the size of the file. Further records displace the oldest, regardless of HistorySec=."""
 PAGE_RECORDS: Final = 1000
@@ -255,7 +257,7 @@ class Store:
             try:
                 with closing(sqlite3.connect(self._path)) as database, database:
                     if not database.execute("PRAGMA user_version").fetchone()[0]:
-                        database.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = 1;")
+                        database.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {FORMAT};")
                         database.execute("INSERT INTO facts VALUES (?, 0, 0)", (secrets.token_hex(8),))
                     yield database
             except sqlite3.DatabaseError as error:
@@ -264,6 +266,17 @@ class Store:
                 raise
         except (sqlite3.Error, OSError, OverflowError) as error:
             raise StorageError(f"cannot use '{self._path}': {error}") from None
+
+
+def require_known(path: Path) -> None:
+    """Raise UnknownVersionError if a database has a later format. Not even its journal is rolled back."""
+    uri = f"{path.absolute().as_uri()}?immutable=1&mode=ro"
+    with (
+        suppress(sqlite3.Error),
+        closing(sqlite3.connect(uri, uri=True)) as database,
+    ):
+        if (found := database.execute("PRAGMA user_version").fetchone()[0]) > FORMAT:
+            raise UnknownVersionError(path, f"it has format {found}")
 
 
 def as_data(record: Record) -> dict[str, str | int]:

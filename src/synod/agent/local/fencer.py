@@ -30,7 +30,7 @@ from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
 from synod.loop.tasks import spawn
 from synod.model.commands import FENCE_TIMEOUT_USEC
-from synod.net.files import read_file, write_file
+from synod.net.files import map_of, read_json, write_file
 
 CHECK_SEC: Final = 300.0
 """The interval between checks of a working device. Passwords and cables rarely change."""
@@ -314,11 +314,10 @@ class Fencer:
 
     def _load(self) -> dict[NodeName, list[str]]:
         try:
-            saved = json.loads(read_file(self._file, _SAVED_BYTES_MAX))
-            return {NodeName(name): digests.split() for name, digests in saved.items()}
+            return {NodeName(name): digests.split() for name, digests in read_checks(self._file).items()}
         except NotConfiguredError:
             return {}
-        except (StorageError, ValueError, AttributeError) as error:
+        except StorageError as error:
             self._log(f"Cannot use {self._file}, so the fence devices are checked again: {error}")
             return {}
 
@@ -341,6 +340,14 @@ class Fencer:
     def _log(self, text: str, priority: Priority = Priority.WARNING) -> None:
         message_id = MessageId.FENCING_FAILED if priority is Priority.WARNING else None
         self._journal.send(text, priority=priority, message_id=message_id)
+
+
+def read_checks(path: Path) -> dict[str, str]:
+    """Return the saved digests by node. Raises NotConfiguredError without the file, or StorageError."""
+    try:
+        return read_json(path, _SAVED_BYTES_MAX, lambda value: map_of(str, value))
+    except ValueError as error:
+        raise StorageError(str(error)) from None
 
 
 def _timeout(levels: list[LevelInfo]) -> Usec:

@@ -34,6 +34,7 @@ from synod.base.errors import (
     SupersededError,
     SynodError,
     TimedOutError,
+    UnknownVersionError,
 )
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
@@ -68,6 +69,8 @@ def message_id_of(error: SynodError) -> MessageId:
             return MessageId.NODE_COPIED
         case SupersededError():
             return MessageId.NODE_SUPERSEDED
+        case UnknownVersionError():
+            return MessageId.DEGRADED  # the catalog's cure for lost data would delete the files
         case _:
             return MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.DEGRADED
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import urlsplit
 
 from synod.agent.member.membership import Membership, MembershipFiles, remove_tree
-from synod.base.errors import ConfigError, StorageError
+from synod.base.errors import ConfigError, StorageError, UnknownVersionError
 from synod.config.schema import EMBEDDED, ETCD, Settings
 from synod.engine.fencing.lease import ETCD_STOP_AGE_USEC, LeaseTiming
 from synod.engine.protocol.events import Event, Persisted, PersistFailed, SnapshotPersisted
@@ -222,6 +222,8 @@ def _open_cache(
     if files.record.exists() and not is_new:
         try:
             return opened()
+        except UnknownVersionError:
+            raise
         except StorageError as error:
             fault = error.fault if isinstance(error, RejoinRequiredError) else error
             _logger.warning("Discarding the local cache of the etcd log: %s", fault)

@@ -11,17 +11,19 @@ import shutil
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
+from synod.agent.member import prerelease
 from synod.base.errors import NotConfiguredError, SupersededError
 from synod.base.ids import NodeName, is_node_name
 from synod.config.schema import EMBEDDED
 from synod.host.paths import Paths
 from synod.log.wal.frames import Identity
 from synod.log.wal.replay import RejoinRequiredError
+from synod.log.wal.wal import FILE
 from synod.model.commands import RequestedRole
 from synod.model.rows import NodeRow
-from synod.net.files import read_file, remove_file, write_file
+from synod.net.files import read_file, read_json, remove_file, write_file
 
 _BYTES_MAX: Final = 16 << 20
 """The limit on a file. It has a kilobyte for each member of the largest join reply."""
@@ -108,18 +110,20 @@ class MembershipFiles:
         if self._superseded.exists():
             raise SupersededError(read_file(self._superseded, _BYTES_MAX).decode(errors="replace"))
         try:
-            data = json.loads(read_file(self._facts, _BYTES_MAX))
-            members = tuple(
-                Member(**member | {"role": RequestedRole(member["role"])}) for member in data.pop("members")
-            )
-            membership = Membership(members=members, **data)
-        except (ValueError, TypeError, KeyError, AttributeError) as error:
+            membership = read_json(self._facts, _BYTES_MAX, self._build)
+        except ValueError as error:
             raise RejoinRequiredError(f"'{self._facts}' is damaged ({error})") from None
         except NotConfiguredError:
             raise RejoinRequiredError(f"'{self._facts}' is missing") from None
         if not is_node_name(membership.node):
             raise RejoinRequiredError(f"'{self._facts}' is damaged: '{membership.node}' is not a node name")
         return membership
+
+    def _build(self, data: Any) -> Membership:
+        log = (self.log if data.get("log", EMBEDDED) == EMBEDDED else self.record) / FILE
+        listed: Any = prerelease.with_roles(data.pop("members"), log)
+        members = tuple(Member(**member | {"role": RequestedRole(member["role"])}) for member in listed)
+        return Membership(members=members, **data)
 
     def save(self, membership: Membership) -> None:
         """Write the membership. The marker is written last."""

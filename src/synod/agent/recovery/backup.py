@@ -17,6 +17,7 @@ from synod.model.state import ClusterState
 
 BACKUP_BYTES_MAX: Final = SNAPSHOT_BYTES_MAX
 _MAGIC: Final = b"Synod backup\n"
+_UNKNOWN: Final = "it is of an unknown version, probably a newer one ({}); upgrade Synod"
 _BODY_OFFSET: Final = len(_MAGIC) + hashlib.sha256().digest_size
 
 
@@ -53,7 +54,7 @@ def decode_backup(data: bytes) -> tuple[Backup, ClusterState]:
         assert isinstance(backup, Backup)  # the codec has no other type
         state = decode_state(backup.state)
     except MalformedError as error:
-        raise MalformedError(f"{error}; if a newer version wrote it, upgrade Synod") from None
+        raise MalformedError(_UNKNOWN.format(error)) from None
     if state.level > SUPPORTED_LEVEL:
-        raise MalformedError(f"it has feature level {state.level}; upgrade Synod")
+        raise MalformedError(_UNKNOWN.format(f"it has feature level {state.level}"))
     return backup, state

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable
 
 from synod.agent.member.log_migration import replace_log
 from synod.agent.member.membership import Member, Membership, MembershipFiles
-from synod.base.codec import MalformedError
-from synod.base.errors import LostError
+from synod.base.codec import MalformedError, is_intact
+from synod.base.errors import LostError, UnknownVersionError
 from synod.base.ids import Index, Term
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
@@ -26,17 +26,24 @@ def commit_generation(files: MembershipFiles, state: ClusterState) -> None:
     write_file(files.recovery, encode_state(state))
 
 
+def read_generation(files: MembershipFiles) -> tuple[bytes, ClusterState]:
+    """Return the state of a committed recovery, encoded and decoded. Raises SynodError."""
+    data = read_file(files.recovery, SNAPSHOT_BYTES_MAX)
+    try:
+        return data, decode_state(data)
+    except MalformedError as error:
+        if is_intact(data):
+            raise UnknownVersionError(files.recovery, error) from None
+        advice = "run 'synodctl leave --force', then restore a backup"
+        raise LostError(f"'{files.recovery}' is damaged ({error}); {advice}") from None
+
+
 async def complete_generation(files: MembershipFiles, reload: Callable[[], Awaitable[None]]) -> None:
     """Complete a committed recovery. After a SynodError, call this again.
 
     ``reload`` runs a daemon-reload, which gates the units of a machine that was not a member.
     """
-    data = read_file(files.recovery, SNAPSHOT_BYTES_MAX)
-    try:
-        state = decode_state(data)
-    except MalformedError as error:
-        advice = "run 'synodctl leave --force', then restore a backup"
-        raise LostError(f"'{files.recovery}' is damaged ({error}); {advice}") from None
+    data, state = read_generation(files)
     (row,) = (row for row in state.nodes.values() if not row.is_former)
     membership = Membership(
         cluster=state.cluster,

@@ -54,7 +54,7 @@ class FormatError(ValueError):
 
 
 class UnknownFormatError(FormatError):
-    """The data has a format version that this program does not support."""
+    """The data has the right CRC, but a format or a content that this program does not know."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,7 +91,7 @@ def decode_header(data: bytes) -> tuple[Identity, tuple[Index, Term], int]:
             return identity, BEGINNING, end
         case (int(index), int(term)) if _is_count(index, term):
             return identity, (Index(index), Term(term)), end
-    raise FormatError("its header has no valid base index and term")
+    raise UnknownFormatError("its header has no valid base index and term")
 
 
 def encode_head(magic: bytes, version: int, identity: Identity, facts: Sequence[int] = ()) -> bytes:
@@ -120,7 +120,7 @@ def decode_head(
     match _unpack(data[_HEADER.size : end]):
         case (str(cluster), str(node), *facts) if is_node_name(node):
             return version, Identity(cluster=cluster, node=NodeName(node)), tuple(facts), end + _CRC.size
-    raise FormatError("its header has no valid cluster and node name")
+    raise UnknownFormatError("its header has no valid cluster and node name")
 
 
 def encode_writes(persist: Persist) -> bytes:
@@ -155,16 +155,16 @@ def body_length(head: bytes) -> int | None:
 def decode_frame(head: bytes, body: bytes) -> Frame | None:
     """Return the frame, or None if it is torn or damaged.
 
-    Raises FormatError if the CRC is correct but the content cannot be decoded.
+    Raises UnknownFormatError if the CRC is correct but the content cannot be decoded.
     """
     _, length, crc, kind, number = _FRAME.unpack_from(head)
     if len(body) != length or crc != _checksum(number, kind, body):
         return None
     if kind != _KIND_WRITES:
-        raise FormatError(f"a frame has the unknown kind {kind}")
+        raise UnknownFormatError(f"a frame has the unknown kind {kind}")
     content = _unpack(body)
     if not isinstance(content, tuple):
-        raise FormatError("the body of a frame is not a list")
+        raise UnknownFormatError("the body of a frame is not a list")
     return Frame(number=number, writes=tuple(_persist_in(item) for item in content))
 
 
@@ -243,7 +243,7 @@ def _unpack(data: bytes) -> object:
         require_complete(data)
         content: object = msgpack.unpackb(data, use_list=False, raw=False, strict_map_key=True)
     except (ValueError, msgpack.exceptions.UnpackException) as error:
-        raise FormatError(f"it contains data that cannot be decoded: {error}") from error
+        raise UnknownFormatError(f"it contains data that cannot be decoded: {error}") from error
     return content
 
 
@@ -267,7 +267,7 @@ def _persist_in(item: object) -> Persist:
                 truncate_from=Index(cut) if cut is not None else None,
                 entries=tuple(_entry_in(entry) for entry in entries),
             )
-    raise FormatError("a write is malformed")
+    raise UnknownFormatError("a write is malformed")
 
 
 def _hard_in(item: object) -> HardState | None:
@@ -282,7 +282,7 @@ def _hard_in(item: object) -> HardState | None:
                     commit=Index(commit),
                     horizon=Index(horizon),
                 )
-    raise FormatError("a hard state is malformed")
+    raise UnknownFormatError("a hard state is malformed")
 
 
 def _entry_in(item: object) -> Entry:
@@ -295,7 +295,7 @@ def _entry_in(item: object) -> Entry:
                 req=_req_in(req),
                 configuration=_configuration_in(configuration),
             )
-    raise FormatError("an entry is malformed")
+    raise UnknownFormatError("an entry is malformed")
 
 
 def _req_in(item: object) -> ReqId | None:
@@ -304,7 +304,7 @@ def _req_in(item: object) -> ReqId | None:
             return None
         case (str(client), str(boot), int(seq)):
             return ReqId(client=NodeName(client), boot=boot, seq=seq)
-    raise FormatError("a request id is malformed")
+    raise UnknownFormatError("a request id is malformed")
 
 
 def _configuration_in(item: object) -> Configuration | None:
@@ -315,7 +315,7 @@ def _configuration_in(item: object) -> Configuration | None:
             configuration = Configuration(voters=voters, learners=learners)
             if configuration.is_valid:
                 return configuration
-    raise FormatError("a configuration is malformed")
+    raise UnknownFormatError("a configuration is malformed")
 
 
 def _is_count(*items: object) -> bool:

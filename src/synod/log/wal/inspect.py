@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from synod.base.codec import MalformedError
-from synod.base.errors import NoSuchObjectError, NotPermittedError, StorageError
+from synod.base.errors import NoSuchObjectError, NotPermittedError, StorageError, UnknownVersionError
 from synod.base.ids import Index
 from synod.base.usec import USEC_PER_SEC
 from synod.log.protocol.delivery import Delivery
@@ -23,7 +23,7 @@ from synod.log.protocol.entries import Entry, HardState
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.wal import archive, snapshots
 from synod.log.wal.frames import Identity
-from synod.log.wal.replay import begin, read_log, unusable
+from synod.log.wal.replay import begin, read_log
 from synod.log.wal.times import CompactedError, entry_at, moments, show
 from synod.model.commands import Command
 from synod.model.encoding import decode_command
@@ -143,6 +143,14 @@ def newest_state(path: Path) -> ClusterState:
     return _replayed(path, snapshot, replay.stored.entries, replay.stored.last_index)
 
 
+def committed_state(path: Path) -> ClusterState:
+    """Return the state after the entries that a log knows to be committed. Raises as check() does."""
+    with _opened(path) as stream:
+        replay = read_log(path, stream)
+    snapshot = snapshots.followed(path, replay.identity, replay.stored.base)
+    return _replayed(path, snapshot, replay.stored.entries, replay.stored.hard_state.commit)
+
+
 def _replayed(path: Path, snapshot: Snapshot | None, entries: list[Entry], until: Index) -> ClusterState:
     first = snapshot.index if snapshot is not None else Index(0)
     state, delivery = ClusterState() if snapshot is None else _state(path, snapshot), Delivery(snapshot)
@@ -157,8 +165,7 @@ def _command(log: Path, entry: Committed) -> Command:
     try:
         return decode_command(entry.payload)
     except MalformedError as error:
-        text = f"entry {entry.index} in '{log}' cannot be read: {error}; a newer Synod may have written it"
-        raise StorageError(text) from error
+        raise UnknownVersionError(log, f"entry {entry.index} cannot be read: {error}") from error
 
 
 def dump(path: Path) -> Iterator[Fact]:
@@ -245,7 +252,7 @@ def _state(log: Path, snapshot: Snapshot) -> ClusterState:
     try:
         return decode_state(snapshot.state)
     except MalformedError as error:
-        raise unusable(snapshots.snapshot_of(log), error) from error
+        raise UnknownVersionError(snapshots.snapshot_of(log), error) from error
 
 
 def _opened(path: Path) -> BinaryIO:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from synod.base.errors import LostError
+from synod.base.errors import LostError, UnknownVersionError
 from synod.log.protocol.stored import Stored
 from synod.log.wal.frames import (
     FRAME_HEADER_BYTES,
@@ -71,10 +71,9 @@ class Replay:
 
 def unusable(path: Path, error: ValueError) -> LostError:
     """Return the error for an unusable file, with the reason and a hint."""
-    fault = f"'{path}' cannot be used: {error}"
     if isinstance(error, UnknownFormatError):
-        return LostError(f"{fault}; install the version of Synod that wrote it")
-    return RejoinRequiredError(fault)
+        return UnknownVersionError(path, error)
+    return RejoinRequiredError(f"'{path}' cannot be used: {error}")
 
 
 def require_owner(path: Path, owner: Identity, identity: Identity) -> None:
@@ -120,6 +119,8 @@ def _follow(replay: Replay, stream: BinaryIO) -> Iterator[Frame]:
                     return
                 continue
             replay.apply(frame)
+        except UnknownFormatError as error:
+            raise UnknownVersionError(replay.path, f"at offset {replay.end}, {error}") from error
         except FormatError as error:
             where = f"'{replay.path}' is damaged at offset {replay.end}"
             raise RejoinRequiredError(f"{where}: {error}") from error

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.codec import MalformedError
-from synod.base.errors import StorageError
+from synod.base.errors import StorageError, UnknownVersionError
 from synod.base.ids import Index, Term
 from synod.log.protocol.snapshot import Snapshot, decode_snapshot, encode_snapshot
 from synod.log.wal import files
@@ -61,7 +61,9 @@ def read(log: Path) -> tuple[Identity, Snapshot] | None:
         raise StorageError(f"reading '{path}' failed: {error.strerror}") from error
     try:
         return _decode(data)
-    except (FormatError, MalformedError) as error:
+    except MalformedError as error:
+        raise UnknownVersionError(path, error) from error
+    except FormatError as error:
         raise unusable(path, error) from error
 
 
