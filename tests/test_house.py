@@ -121,6 +121,7 @@ def test_every_file_names_its_licence() -> None:
         r"(^|/)(LICENSE|py\.typed|\.gitignore|\.editorconfig|\.python-version|README\.md)$"
         r"|(^|/)(format|changelog|copyright|empty)$"
         r"|^tests/(golden|generator|config|tools/simtest/core/histories|cli)/"
+        r"|^tests/stored/.*\.tar\.xz$"
         r"|^packaging/debian/synod\.templates$"  # debconf's format has no comments
     )
     names = [name for name in tracked_files() if not exempt.search(name)]

@@ -24,5 +24,5 @@ def test_every_changed_byte_and_every_truncation_is_detected() -> None:
 
 
 def test_a_backup_of_a_later_feature_level_is_refused() -> None:
-    with pytest.raises(MalformedError, match="unknown version.*feature level 99"):
+    with pytest.raises(MalformedError, match=r"unknown version.*feature level 99"):
         decode_backup(encode_backup(backup_of(ClusterState(level=99))))
