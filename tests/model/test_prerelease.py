@@ -101,6 +101,12 @@ def test_a_replay_sets_no_field_that_an_old_snapshot_lacks(state):
     assert (state.pause_index, row.is_proved_off) == (0, False)
 
 
+def test_a_replay_and_an_old_snapshot_list_the_stopping_instances_in_the_same_order(state):
+    state.rows["cache.service"].stopping = {"node3": "cache.service"}
+    apply(state, SetDesired(unit="cache.service", desired=Desired.STOPPED, node="node1"))
+    assert list(state.rows["cache.service"].stopping) == ["node1", "node2", "node3", "node4"]
+
+
 def test_an_unused_token_is_kept_as_expired(tmp_path):
     log = unpack(PRERELEASE, "snapshot", tmp_path).paths("node1").log / "wal"
     assert {token.expires_usec for token in inspect.check(log).state.tokens.values()} == {0}

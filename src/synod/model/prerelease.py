@@ -3,7 +3,9 @@
 
 Its nodes have the level 0 in the state, and its rules apply until the first later agent has registered.
 Nodes make their snapshots at different entries, so a replay must arrive at exactly the state that the
-prerelease had, with every later field at its default. Otherwise the replicas would differ.
+prerelease had, with every later field at its default. Otherwise the replicas would differ. Three rare
+entries have their present effect: an attribute whose name is now built in, an adoption from a node that has
+left, and the early end of a start-first move of a unit that is left alone.
 
 Nothing is converted on disk, so a power failure has no conversion to interrupt. The modules of this name in
 net/ and agent/member/ read the prerelease's other files.
@@ -56,6 +58,12 @@ def clear_later_fields(rows: Iterable[NodeRow]) -> None:
     """Reset the fields that apply() has derived, but that a snapshot of the prerelease lacks."""
     for row in rows:
         row.is_proved_off = row.is_going_off = False
+
+
+def sort_stopping(rows: Iterable[Row]) -> None:
+    """Sort ``Row.stopping``. The prerelease had it in the order of the reports, which no replay knows."""
+    for row in rows:
+        row.stopping = dict(sorted(row.stopping.items()))
 
 
 def with_alarm(alarms: Alarms, alarm: Alarm, index: int) -> Alarms:

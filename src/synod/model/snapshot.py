@@ -235,6 +235,8 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
         state.rows[row.unit] = row
         state.specs.by_digest.update((text, spec) for text, spec in specs if text)
         state.edges.replace(None, row.spec)
+    if is_prerelease:
+        prerelease.sort_stopping(state.rows.values())
     return state
 
 

@@ -219,7 +219,7 @@ class ClusterState:
             change = replace(change, units=tuple(dict.fromkeys((*change.units, *started))))
         change = self._with_failbacks(self._with_addresses(command, change, index))
         self.applied = index
-        self._clear_later_fields()
+        self._match_prerelease(change)
         if isinstance(command, SetTicket | MirrorTicket | Join | InitCluster | SiteCommand):
             nodes = spread_attributes(self.sites.name, self.tickets, self.nodes)
             change = with_nodes(change, nodes, self.rows, self.edges)
@@ -243,10 +243,11 @@ class ClusterState:
     def _is_prerelease(self) -> bool:
         return prerelease.is_in_effect(self.nodes)
 
-    def _clear_later_fields(self) -> None:
+    def _match_prerelease(self, change: Change) -> None:
         if self._is_prerelease:
             self.pause_index = 0
             prerelease.clear_later_fields(self.nodes.values())
+            prerelease.sort_stopping(filter(None, map(self.rows.get, change.units)))
 
     def _follow_members(self) -> None:
         """Raise the feature level if all members allow it, and number the members that have no number."""
