@@ -57,5 +57,6 @@ def edit(patch: Patch, function: Callable[..., object] | property, old: str, new
     if source.count(old) != 1:
         raise LookupError(f"{plain.__qualname__} has '{old}' {source.count(old)} times; adapt the mutant")
     module = compile(textwrap.dedent(source.replace(old, new)), f"<mutant of {plain.__qualname__}>", "exec")
-    (code,) = filter(inspect.iscode, module.co_consts)
+    # Since Python 3.14, the annotations are a code object too.
+    (code,) = (one for one in module.co_consts if inspect.iscode(one) and one.co_name == plain.__name__)
     patch.setattr(plain, "__code__", code)
