@@ -14,6 +14,9 @@ from synod.host.paths import Paths
 from synod.host.unit_files import replace, roll_back, without_masked
 from synod.model.files.names import name_problem
 
+# The other thread is that of pytest-xdist, and holds no lock that the child of survives() needs.
+pytestmark = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
+
 OLD = {"a.service": b"old", "gone.service.d/x.conf": b"old"}
 NEW = {"a.service": b"new", "b.service": b"new", "b.service.d/x.conf": b"new"}
 CHANGE = {**NEW, "gone.service.d/x.conf": None}

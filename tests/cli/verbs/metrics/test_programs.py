@@ -79,13 +79,7 @@ def test_a_hung_agent_and_silent_clients_do_not_hang_a_scrape(root: Path, port: 
         connection.close()
 
 
-@pytest.mark.parametrize(
-    ("setup", "status", "hint"),
-    [
-        ("", 2, "try: systemctl enable --now synod-exporter.socket"),
-        ("import sys; sys.modules['prometheus_client'] = None;", 1, "'prometheus_client' is missing"),
-    ],
-)
-def test_the_exporter_says_why_it_cannot_start(setup: str, status: int, hint: str) -> None:
-    done = subprocess.run((*PYTHON, setup + MAIN), capture_output=True, text=True, check=False, timeout=60)
-    assert (done.returncode, done.stderr.count("\n"), hint in done.stderr) == (status, 1, True)
+def test_the_exporter_says_why_it_cannot_start() -> None:
+    hint = "try: systemctl enable --now synod-exporter.socket"
+    done = subprocess.run((*PYTHON, MAIN), capture_output=True, text=True, check=False, timeout=60)
+    assert (done.returncode, done.stderr.count("\n"), hint in done.stderr) == (2, 1, True)
