@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from pyroute2 import IPRoute, netns
+from pyroute2 import IPRoute, config, netns
 from pyroute2.netlink.exceptions import NetlinkError
 
 from synod.lab.process import LabError, run
@@ -25,6 +25,9 @@ from synod.lab.state import (
 )
 
 _NFT_SEC = 10.0
+
+# pyroute2 0.9 creates a namespace in a child process. Its default of 2 s is too short on a busy machine.
+config.default_communicate_timeout = 30
 
 
 def bridge_port(node: str, network: int) -> str:
