@@ -67,8 +67,8 @@ async def test_a_caller_that_disconnects_withdraws_its_request(daemon: FenceDaem
 
 
 async def test_stale_requests_are_not_begun(daemon: FenceDaemon, agents: Agents) -> None:
-    ((digest, _),) = await call(daemon, "Check", node="a")
-    order = {"node": "a", "action": "off", "passed": [digest], "members": ["b", "a"]}
+    ((digest, _),) = await call(daemon, "Check", node="a", boot="")
+    order = {"node": "a", "boot": "", "action": "off", "passed": [digest], "members": ["b", "a"]}
     with socket.socket(socket.AF_UNIX) as client:
         client.connect(str(daemon.paths.fence_socket))
         client.recv(100)
@@ -94,8 +94,8 @@ async def test_a_confirmation_ends_only_waiting_requests(daemon: FenceDaemon, ag
 
 async def test_a_confirmation_is_no_proof_for_a_cluster(daemon: FenceDaemon, agents: Agents) -> None:
     agents.make(HELD)
-    ((digest, _),) = await call(daemon, "Check", node="a")
-    order = {"node": "a", "action": "off", "passed": [digest], "members": ["b", "a"]}
+    ((digest, _),) = await call(daemon, "Check", node="a", boot="")
+    order = {"node": "a", "boot": "", "action": "off", "passed": [digest], "members": ["b", "a"]}
     request = call(daemon, "Fence", expires_at=boottime() + 30, **order)
     await saved(daemon, "running")
     await call(daemon, "Confirm", node="a")
@@ -185,7 +185,7 @@ def test_the_watchdog_is_pinged_repeatedly(tmp_path: Path, monkeypatch: pytest.M
 
 
 async def test_metadata_that_hangs_blocks_only_its_own_level(daemon: FenceDaemon, agents: Agents) -> None:
-    ((digest, _),) = await call(daemon, "Check", node="a")
+    ((digest, _),) = await call(daemon, "Check", node="a", boot="")
     daemon.kill()
     agents.make(HONEST, "fence_slow")
     slow = agents.directory / "fence_slow"
@@ -195,7 +195,7 @@ async def test_metadata_that_hangs_blocks_only_its_own_level(daemon: FenceDaemon
     daemon.write("a.topology", "[Topology]\nNodes=a\nLevel=slow\nLevel=pdu\n")
     daemon.start()
     waiting = call(daemon, "Switch", node="c", action="off")
-    order = {"node": "a", "action": "off", "passed": [digest], "members": ["b", "a"]}
+    order = {"node": "a", "boot": "", "action": "off", "passed": [digest], "members": ["b", "a"]}
     assert (await call(daemon, "Fence", expires_at=boottime() + 30, **order))["level"] == 2
     assert (await call(daemon, "Switch", node="b", action="off"))["outcome"] == "confirmed"
     slow.with_suffix(".go").touch()

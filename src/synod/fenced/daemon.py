@@ -178,7 +178,7 @@ class Daemon:
         return vars(await self._requests.fence(caller, node, action, passed, _boot(params)))
 
     async def _is_off(self, _: Caller, params: _Params) -> object:
-        passed, is_quick = _field(params, "passed", list), bool(params.get("is_quick"))
+        passed, is_quick = _field(params, "passed", list), _field(params, "is_quick", bool)
         node, boot = _node(params), _boot(params)
         outcome, text = await self._devices.prove_off(node, passed, is_quick=is_quick, boot=boot)
         return {"outcome": outcome, "text": text}
@@ -233,8 +233,8 @@ def _node(params: _Params) -> NodeName:
 
 
 def _boot(params: _Params) -> str:
-    """Return the boot that synodd asks about. That of version 0.1.0 names none."""
-    return "".join(_field(params, "boot", str).split()) if "boot" in params else ""
+    """Return the boot that synodd asks about."""
+    return "".join(_field(params, "boot", str).split())
 
 
 def _action(params: _Params) -> Action:

@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from synod.base.errors import NoAgentError, NotConfiguredError, StorageError, SynodError, UsageError
+from synod.base.errors import NoAgentError, NotConfiguredError, StorageError, SynodError
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -177,7 +177,7 @@ class Fencer:
         if found["version"][:1] != self._version[:1]:  # a new daemon may have other credentials
             self._due = {name: at for name, at in self._due.items() if any(self._problems[name].values())}
         self._version, self._first_due = found["version"], 0
-        self._delays = found.get("delays", {})  # an upgrade may not have restarted the daemon yet
+        self._delays = found["delays"]
         self._has_new_members = members != sorted(self._members)
         self._levels = {
             name: [LevelInfo(**level) for level in levels]
@@ -298,8 +298,7 @@ class Fencer:
             )
             outcome, text, silence_usec = record["outcome"], record["text"], record.get("silence_usec", 0)
         except SynodError as error:
-            # The daemon of version 0.1.0 knows no query, which must not keep it from switching.
-            is_known = isinstance(error, UsageError) if action == QUERY_DEVICE else error.is_definite
+            is_known = error.is_definite and action != QUERY_DEVICE  # only a device can answer that query
             outcome, text, silence_usec = Outcome.FAILED if is_known else Outcome.UNKNOWN, str(error), 0
         del self._withdrawals[order]
         self._feed(
