@@ -268,9 +268,6 @@ EVERYDAY: Final = (
 )
 """The verbs with which --help opens, in the order in which a new user meets them."""
 
-FORMER_NAMES: Final = {"log": "cluster-log"}
-"""The verbs that were renamed. The former names keep working, and are not shown."""
-
 
 class Verbs(VerbGroup):
     """The verbs, some of which are imported on demand."""
@@ -281,7 +278,6 @@ class Verbs(VerbGroup):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return a verb's command, importing its module if necessary."""
-        cmd_name = FORMER_NAMES.get(cmd_name, cmd_name)
         if cmd_name not in LATER:
             return super().get_command(ctx, cmd_name)
         module, _, attribute = LATER[cmd_name][0].partition(":")

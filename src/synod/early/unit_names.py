@@ -27,7 +27,6 @@ OWN_UNITS = (
     "synod-hold@",
     "synod-pending@",
     "synod-shutdown.",
-    "synod-drain.",  # its name in release 0.1.0, now an alias
     "synod-isolate.",
     "synod-watchdog.",
     "synod-skip-initrd.",

@@ -49,11 +49,6 @@ def is_container_init(pid: int) -> bool:
     return bool(re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE)) and program != "systemd-nspawn"
 
 
-def leader(lab: str, node: str) -> int | None:
-    """Return the host PID of a container's init, or None. Scripts written for 0.1.0 call this function."""
-    return next(filter(is_container_init, cgroup.members(f"{group(lab, node)}/machine")), None)
-
-
 class Machine(ABC):
     """A node of a lab. Its *leader* is the host process that exists exactly while the node is on."""
 

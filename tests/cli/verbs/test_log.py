@@ -119,8 +119,3 @@ def test_a_user_without_privileges_is_told(log: Path, synodctl: Synodctl) -> Non
         os.seteuid(0)
     assert (ran.status, ran.out) == (4, "")
     assert ran.err == f"synodctl: access to '{log}' is denied; try: sudo synodctl ...\n"
-
-
-def test_the_former_name_of_the_verb_works(log: Path, synodctl: Synodctl) -> None:
-    ran = synodctl("log", "dump", str(log))
-    assert (ran.status, ran.out) == (0, synodctl("cluster-log", "dump", str(log)).out)
