@@ -52,7 +52,7 @@ class NodeInfo(Tier):
     proved_off: bool | None
     """None if the answering node cannot know."""
     leader: bool
-    number: NotRequired[int]
+    number: int
     feature_level: int
     hardware_watchdog_usec: int | None
     """The timeout; None if the node has no such watchdog."""
@@ -161,7 +161,7 @@ class UnitDetails(UnitInfo):
 
     spec: dict[str, object] | None
     """The annotation in effect, by the field names of UnitSpec. It is for display only."""
-    masked: NotRequired[bool]
+    masked: bool
     revision: int
     grants: list[GrantInfo]
     reports: dict[str, str]
@@ -233,7 +233,7 @@ class UnitBounds(TypedDict):
     """The part of the bound that waits for recovery inhibitors."""
     hardware_wait_usec: int
     """The part of the bound that waits for a hardware watchdog."""
-    device_usec: NotRequired[int | None]
+    device_usec: int | None
     """The bound if a fence device comes before the lease, without the device's own time; else None."""
 
 
@@ -413,7 +413,7 @@ class MemberStatus(ClusterStatus):
     log_moves: int
     """The number of migrations of the log."""
     generation: int
-    changed_properties: NotRequired[list[str]]
+    changed_properties: list[str]
     """The names of the properties that do not have their default."""
 
 

@@ -48,8 +48,7 @@ def serve(stub: Stub, unit: str) -> NoReturn:
         if not (is_first and settings and "rise" in settings):
             stub.receive(now() + (settings["interval_usec"] if settings else RETRY_USEC))
         is_first = False
-        # An agent of version 0.1 refuses a request with an error.
-        previous, settings = settings, (error and fetch_settings(unit, error)) or fetch_settings(unit)
+        previous, settings = settings, fetch_settings(unit, error)
         if not settings or settings != previous:
             failures = successes = 0
         elif (ended := _run(stub, settings)).error:

@@ -61,8 +61,6 @@ class Locks(Interface):
         if request.problem:
             raise UsageError(request.problem)
         given = asdict(request) | options | {"uid": call.uid, "pid": call.pid}
-        if not request.path:
-            del given["path"]  # during an upgrade, the agent may not know this parameter yet
         params = await authorize(self.service, call, methods.LOCK, given)
         with self._calls.held(call.uid):
             try:

@@ -173,7 +173,7 @@ class Node(Listed[NodeInfo]):
             "State": row["state"],
             "Role": row["role"],
             "Port": row["port"],
-            "Number": row.get("number", 0),
+            "Number": row["number"],
             "Parent": row["parent"],
             "Attributes": row["attributes"],
             "Version": row["version"],

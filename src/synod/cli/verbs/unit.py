@@ -288,7 +288,7 @@ def _bound_reason(row: UnitBounds) -> str:
     }
     parts = [f"{span(usec)} for {cause}" for cause, usec in waits.items() if usec]
     included = f"includes {' and '.join(parts)}" if parts and row["lease_usec"] is not None else ""
-    usec = row.get("device_usec")
+    usec = row["device_usec"]
     device = "" if usec is None else f"with a working fence device, {span(usec)} plus the device's time"
     return "; ".join(text for text in (device, included, row["why_never"]) if text) or NOTHING
 

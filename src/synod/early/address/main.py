@@ -121,7 +121,7 @@ def become_stub(address: Address, link: Link) -> None:
         OWNED.identity(address),
         setting("INVOCATION_ID"),
         network_namespace(),
-        *filter(None, [setting("SYNOD_ANNOUNCE_SEC")]),  # a monitor from before an upgrade takes no more
+        *filter(None, [setting("SYNOD_ANNOUNCE_SEC")]),
     )
     kept = (b"SYNOD_", b"NOTIFY_SOCKET", b"INVOCATION_ID")
     environment = {name: value for name, value in posix.environ.items() if name.startswith(kept)}

@@ -40,7 +40,7 @@ class Announce:
     sequence: int = 0
     """The sequence number of the last change that is included, because a relayed message may arrive late.
 
-    It is 1 before the first change, and 0 if the sender runs an older version.
+    It is 1 before the first change, and 0 if it is unknown.
     """
 
 

@@ -39,7 +39,7 @@ def enable(session: Session, units: tuple[str, ...], now: bool) -> int:
     """Enable units on all nodes."""
     rows = _known(session, units)
     for row in rows:
-        if row.get("masked"):
+        if row["masked"]:
             raise SynodError(masked(UnitName(row["unit"])))
     _set_enabled(session, rows, is_enabled=True)
     return change_each(session, methods.START, _jobs(rows), waits=True) if now else 0
@@ -83,7 +83,7 @@ def unmask(session: Session, units: tuple[str, ...]) -> None:
     """Allow masked units to be started again."""
     for row in _known(session, units):
         session.change(methods.UNMASK, UnitParams(unit=row["unit"]))
-        if row.get("masked"):
+        if row["masked"]:
             session.output.note(f"Unmasked {row['unit']}. To start it, run: synodctl start {row['unit']}")
 
 

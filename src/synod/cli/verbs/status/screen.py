@@ -167,7 +167,7 @@ def _print_summary(output: Output, data: MemberStatus, health: str, *, is_brief:
 def _details(data: MemberStatus) -> list[tuple[str, object, bool]]:
     """Return each label, its value, and whether that is unusual enough to be shown without --verbose."""
     refused = ", ".join(f"{kind} {count}" for kind, count in data["refused"].items() if count)
-    changed = data.get("changed_properties", list(data["properties"]))
+    changed = data["changed_properties"]
     return [
         ("Quorate", data["quorate"], not data["quorate"]),
         ("Voters", data["voters"], not data["quorate"]),
