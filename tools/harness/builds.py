@@ -23,8 +23,8 @@ DEBS = "/root/packages"
 DPKG_INSTALL = ("dpkg", "--install", "--recursive", DEBS)
 COMMANDS, LEVELS, STATE = "model/commands.py", "model/levels.py", "model/state.py"
 NEXT = SUPPORTED_LEVEL + 1
-LAST_RELEASE = "7dd7443c"
-"""The commit of version 0.1.0."""
+LAST_RELEASE = "784dc62c"
+"""The commit of version 0.2.0."""
 _BUILD_SEC = 300.0
 
 Build = Mapping[str, Mapping[str, str]]

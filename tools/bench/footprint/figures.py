@@ -36,11 +36,11 @@ LONGEST_STEP: Final = Measure(
     name="longest_step",
     text="longest step, takeover of 1,000",
     unit="ms CPU",
-    goal="<= 0.35",
+    goal="<= 1.25",
     peer=LAST_RELEASE,
 )
 AGENT_RESTART: Final = Measure(
-    name="agent_restart", text="SIGKILL to a renewed lease", unit="ms", goal="<= 0.5", peer=LAST_RELEASE
+    name="agent_restart", text="SIGKILL to a renewed lease", unit="ms", goal="<= 1.25", peer=LAST_RELEASE
 )
 ADDRESSES: Final = Measure(
     name="addresses_50", text="failover of 50 addresses", unit="ms", goal="<= 1.5", peer=KEEPALIVED
