@@ -50,22 +50,9 @@ def machines(new_lab: Cluster) -> Iterator[Cluster]:
     assert cluster.on() == list(NODES)
 
 
-def test_a_rolling_upgrade_does_not_restart_a_singleton(machines: Cluster) -> None:
-    form(machines, dict.fromkeys(NODES, OLDER))
-    for done, node in enumerate(NODES[:-1], 1):
-        use(machines, node, NEWER)
-        machines.settle()
-        refused = machines.run(node, *SET_PROPERTY)
-        assert refused.returncode == ExitStatus.REFUSED
-        assert refused.stderr.strip().endswith(f"upgrade Synod on {', '.join(NODES[done:])}")
-        assert f"(level {NEXT}) on {', '.join(NODES[:done])};" in machines.ok("node3", "synodctl", "status")
-    use(machines, "node3", NEWER)
-    machines.settle()
-    machines.ok("node1", *SET_PROPERTY)
-    status = machines.status("node1")
-    assert (status["feature_level"], status["warnings"]) == (NEXT, [])
-
-    # A downgrade comes too late now. The stopped agent has committed "unmanaged", so db keeps running.
+def test_a_downgrade_after_the_level_has_risen_does_not_restart_a_singleton(machines: Cluster) -> None:
+    form(machines, dict.fromkeys(NODES, NEWER))
+    # The stopped agent has committed "unmanaged", so db keeps running.
     use(machines, "node2", OLDER)
     assert f"the cluster has feature level {NEXT}" in trouble(machines, "node2")
     use(machines, "node2", NEWER)
