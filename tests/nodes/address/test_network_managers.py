@@ -148,6 +148,7 @@ def nodes(module_lab: Cluster) -> Cluster:
     return module_lab
 
 
+@pytest.mark.core
 def test_an_address_avoids_a_node_that_has_lost_its_configuration_meanwhile(nodes: Cluster) -> None:
     """NetworkManager leaves the link of a device up. This one keeps it from deleting the VLAN."""
     sh(nodes, "node1", "nmcli device modify bond0.7 ipv4.method disabled ipv4.addresses ''")

@@ -11,6 +11,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import pairwise
 
+import pytest
+
 from harness import shared_disk
 from harness.cluster import Cluster, clock
 from harness.examples.document import for_lab
@@ -111,6 +113,7 @@ def is_fenced_on_disk(bed: Bed, node: str) -> bool:
     return True
 
 
+@pytest.mark.core
 def test_the_other_node_takes_over_after_a_power_loss(bed: Bed) -> None:
     active, idle = bed.roles()
     since = clock()

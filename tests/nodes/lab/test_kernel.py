@@ -30,6 +30,7 @@ def boot_id(cluster: Cluster, node: str) -> str:
     return cluster.ok(node, "cat", "/proc/sys/kernel/random/boot_id")
 
 
+@pytest.mark.core
 def test_disks_are_shared_or_private_and_have_device_units(module_lab: Cluster) -> None:
     cluster = module_lab
     assert [cluster.lab.status(node) for node in cluster.members] == ["running"] * 3

@@ -101,6 +101,7 @@ def end_split_brain(cluster: Cluster, *, victim: str) -> None:
     wait_mirrored(cluster)
 
 
+@pytest.mark.core
 def test_verify_names_the_missing_lines(module_lab: Cluster) -> None:
     cluster = module_lab
     for node in cluster.members:
@@ -125,6 +126,7 @@ def test_verify_names_the_missing_lines(module_lab: Cluster) -> None:
         sh(cluster, node, "drbdadm down r0; sync")
 
 
+@pytest.mark.core
 def test_a_bad_backing_device_is_named(module_lab: Cluster) -> None:
     cluster = module_lab
     sh(cluster, "node1", "lvchange -an vg0/a")

@@ -67,6 +67,7 @@ def end_lvmlockd(cluster: Cluster, node: str) -> None:
     cluster.wait(has_ended, "lvmlockd has ended", poll=1)
 
 
+@pytest.mark.core
 def test_restarts_keep_the_locks_and_start_no_recovery(shared: Cluster) -> None:
     hold(shared, "node1")
     assert free(shared, "node2") == []

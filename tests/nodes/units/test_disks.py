@@ -136,6 +136,7 @@ def test_a_smaller_device_is_refused_and_a_grown_one_is_not(lab: Cluster) -> Non
     remap(lab, "node2")
 
 
+@pytest.mark.core
 def test_a_lazy_unmount_is_recovered_with_the_service(lab: Cluster) -> None:
     start(lab)
     before = lab.invocation("node1", WRITER)
