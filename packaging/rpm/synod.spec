@@ -34,7 +34,6 @@ Requires:       python3-synod = %{version}-%{release}
 # The extra "agent" of pyproject.toml. rpm generates dependencies only for the libraries outside the extras.
 Requires:       python3dist(cryptography) >= 38
 Requires:       python3dist(h11) >= 0.14
-Requires:       python3dist(pyroute2) >= 0.7
 Requires:       synod-fence = %{version}-%{release}
 Requires:       systemd >= 252
 Requires(post): systemd
@@ -90,6 +89,7 @@ Requires:       apt
 Requires:       dpkg
 Requires:       e2fsprogs
 Requires:       nftables
+Requires:       python3dist(pyroute2) >= 0.7
 Requires:       synod = %{version}-%{release}
 Requires:       systemd-container
 Recommends:     debian-keyring

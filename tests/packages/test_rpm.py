@@ -84,10 +84,12 @@ def test_an_upgrade_restarts_what_it_restarts_on_debian(
     assert set() < on_debian <= restarted(run("rpm", "-qp", "--scripts", rpms[name]))
 
 
-def test_the_agent_gets_the_libraries_for_which_rpm_generates_no_dependency(rpms: dict[str, Path]) -> None:
+@pytest.mark.parametrize(("extra", "names"), [("agent", ["synod", "python3-synod"]), ("lab", ["synod-lab"])])
+def test_the_libraries_of_an_extra_are_required(rpms: dict[str, Path], extra: str, names: list[str]) -> None:
+    """rpm generates dependencies only for the other libraries."""
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    required = run("rpm", "-qp", "--requires", rpms["synod"], rpms["python3-synod"]).splitlines()
-    assert {"python3dist({}) >= {}".format(*one.split(">=")) for one in extras["agent"]} <= set(required)
+    required = run("rpm", "-qp", "--requires", *(rpms[name] for name in names)).splitlines()
+    assert {"python3dist({}) >= {}".format(*one.split(">=")) for one in extras[extra]} <= set(required)
 
 
 def test_rpmlint_finds_no_error_and_no_new_warning(rpms: dict[str, Path]) -> None:
