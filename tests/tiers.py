@@ -108,7 +108,7 @@ def _select(config: pytest.Config, items: Sequence[pytest.Item]) -> set[pytest.I
         selected.update(filter(_is_smoke, on_nodes))
     if tier is Tier.FULL:
         selected.update(fixed := _fixed_set(config, on_nodes))
-        for cases in _functions(item for item in on_nodes if item not in fixed and _may_rotate(item)):
+        for cases in _functions(_rotating_set(on_nodes, fixed)):
             selected.update(cases if is_in_order(cases[0]) else first(1, cases))
     return selected
 
@@ -124,17 +124,20 @@ def _count(tier: Tier, case: pytest.Item) -> int:
 
 def _fixed_set(config: pytest.Config, items: Sequence[pytest.Item]) -> set[pytest.Item]:
     """Return the tests on nodes that the tier FULL runs whatever their duration."""
-    fixed = {
+    marked = {item for item in items if _is_smoke(item) or item.get_closest_marker("core")}
+    failed = {item for item in items if config.stash[SAVED].has_failed(item.nodeid)} - marked
+    whole = {item.path for item in failed if is_in_order(item)}
+    return marked | failed | {item for item in items if item.path in whole}
+
+
+def _rotating_set(items: Sequence[pytest.Item], fixed: set[pytest.Item]) -> list[pytest.Item]:
+    """Tests that build on each other cannot run without those of them that are in the fixed set."""
+    begun = {item.path for item in fixed if is_in_order(item)}
+    return [
         item
         for item in items
-        if _is_smoke(item) or item.get_closest_marker("core") or config.stash[SAVED].has_failed(item.nodeid)
-    }
-    whole = {item.path for item in fixed if is_in_order(item) and not _is_smoke(item)}
-    return fixed | {item for item in items if item.path in whole}
-
-
-def _may_rotate(item: pytest.Item) -> bool:
-    return not item.get_closest_marker("long")
+        if item not in fixed and item.path not in begun and not item.get_closest_marker("long")
+    ]
 
 
 def _may_boot_nodes(config: pytest.Config, module: Path) -> bool:

@@ -39,6 +39,7 @@ def test_make_demo_keeps_every_promise() -> None:
     assert "demo" not in remains.labs()
 
 
+@pytest.mark.long
 @pytest.mark.system
 def test_make_demo_sites_passes_all_its_checks() -> None:
     result = subprocess.run(
@@ -51,6 +52,7 @@ def test_make_demo_sites_passes_all_its_checks() -> None:
     assert "demosites" not in remains.labs()
 
 
+@pytest.mark.long
 @pytest.mark.system
 def test_make_demo_migrate_passes_all_its_checks() -> None:
     result = subprocess.run(

@@ -11,7 +11,7 @@ from faults.storage.trial import play
 from harness.command import select
 from tests.nodes.labs import deb
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.long]
 
 OPEN_FOR_EVER = "exec sleep infinity <>/mnt/shop/numbers"
 
