@@ -31,6 +31,8 @@ PAGES = {path.stem for path in (ROOT / "man").glob("*.rst")}
 HEAD = re.compile(r"^=+\n.+\n=+\n\n-+\n(.+)\n-+\n\n(?::.+\n)+", re.MULTILINE)
 """The name, the summary and the fields with which rst2man(1) begins a page."""
 REFERENCE = re.compile(r"\*\*([\w.@-]+)\*\*\\?\((\d)\)")
+RECIPE = re.compile(r"examples/([\w-]+)/README")
+UNIT_SUFFIXES = {".service", ".mount", ".target", ".timer", ".container"}
 
 
 class SessionLexer(RegexLexer):
@@ -59,8 +61,29 @@ def _link(mention: re.Match[str]) -> str:
     return f":doc:`/man/{page}`" if page in PAGES else mention[0]
 
 
+def append_files(_app: Sphinx, document: str, source: list[str]) -> None:
+    """End a recipe with the files of its directory, the unit files and their drop-ins first."""
+    if not (recipe := RECIPE.fullmatch(document)):
+        return
+    directory = ROOT / "examples" / recipe[1]
+    files = [
+        path.relative_to(directory)
+        for path in directory.rglob("*")
+        if path.is_file() and path.name != "README.md" and path.suffix != ".pyc"
+    ]
+    source[0] += "\n## Files\n"
+    for path in sorted(files, key=lambda path: (not _is_unit(path), path)):
+        language = "ini" if _is_unit(path) else "text"
+        source[0] += f"\n```{{literalinclude}} {path}\n:caption: '`{path}`'\n:language: {language}\n```\n"
+
+
+def _is_unit(path: Path) -> bool:
+    return path.suffix in UNIT_SUFFIXES or path.parent.suffix == ".d"
+
+
 def setup(app: Sphinx) -> None:
-    """Register the conversion and the lexers."""
+    """Register the conversions and the lexers."""
     app.connect("source-read", convert_manual)
+    app.connect("source-read", append_files)
     app.add_lexer("session", SessionLexer)
     app.add_lexer("mermaid", TextLexer)  # to draw these diagrams would need a script from the network
