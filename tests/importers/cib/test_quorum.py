@@ -16,7 +16,7 @@ from tests.importers.cib.imported import NODES, PAIR, Imported, cib, meta, primi
 
 PROMOTABLE = f'<master id="m">{meta(clone_max="2")}{primitive("r", "Stateful")}</master>'
 BASE, ROLE = "synod-ocf@r.service", "synod-ocf-promoted@r.service"
-WITNESS = "two nodes need a witness or a fence device for each"
+WITNESS = "two nodes need a witness, a fence device for each, or a shared disk"
 BOOTH = """transport = udp
 site="192.0.2.1" # north
 site = 192.0.2.2

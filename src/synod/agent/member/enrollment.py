@@ -66,7 +66,7 @@ _ROLES: Final = {
 }
 FOUNDER_NOTE: Final = (
     "Failover without an administrator needs three nodes, of which one may be a witness (--role witness), "
-    "or two nodes with fence devices for each other; see synod-quorum(7)."
+    "or two nodes with fence devices for each other or a shared disk; see synod-quorum(7)."
 )
 WITNESS_NOTE: Final = "This witness gets a vote as soon as the cluster has two other nodes."
 WITNESS_VOTE_NOTE: Final = (

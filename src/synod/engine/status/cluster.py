@@ -425,7 +425,7 @@ def _warnings(node: Node) -> list[str]:
     if len(running) == PAIR:
         hint = (
             "add a third node or a witness (synodctl join --role witness), or give each node a fence "
-            "device for the other (see synod.fence(5))"
+            "device for the other or a shared disk (see synod.fence(5))"
         )
         if node.view.has_partner:
             text = f"if {' or '.join(stuck)} fails, its units wait for 'synodctl confirm-off'"

@@ -40,5 +40,6 @@ def translate_quorum(loaded: Loaded, votes: Votes, result: Translation) -> None:
     result.has_witness = votes.has_device
     if len(result.nodes) == PAIR and not votes.has_device and len(result.fenced_nodes) < PAIR:
         result.has_witness = True
-        hint = "add either, or a takeover waits for 'synodctl confirm-off'; see synod-quorum(7)"
-        result.change(loaded.configuration, "two nodes need a witness or a fence device for each", hint)
+        hint = "add one of these, or a takeover waits for 'synodctl confirm-off'; see synod-quorum(7)"
+        text = "two nodes need a witness, a fence device for each, or a shared disk"
+        result.change(loaded.configuration, text, hint)
