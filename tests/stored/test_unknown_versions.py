@@ -139,7 +139,7 @@ def edited(stored, case):
 
 def assert_is_named(text, path):
     assert f"'{path}' is of an unknown version" in text
-    assert not re.search(r"\n|damaged|delete|remove|leave|join|restore", text.replace(str(path), ""))
+    assert not re.search(r"\n|damaged|delete|remove|leave|join|restore|Error", text.replace(str(path), ""))
 
 
 @pytest.mark.parametrize("case", EDITS)

@@ -68,7 +68,7 @@ def read_json(path: Path, bytes_max: int, build: Callable[[Any], _T]) -> _T:
     try:
         return build(value)
     except (ValueError, TypeError, LookupError, AttributeError) as error:
-        raise UnknownVersionError(path, f"{type(error).__name__}: {error!s:.100}") from None
+        raise UnknownVersionError(path, "it has other fields or values than this one writes") from error
 
 
 def map_of(kind: type[_T], value: Any) -> dict[str, _T]:
