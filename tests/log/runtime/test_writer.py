@@ -4,6 +4,7 @@
 import asyncio
 import resource
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 from pathlib import Path
 
@@ -75,6 +76,23 @@ async def test_what_is_written_is_read_by_the_next(tmp_path: Path) -> None:
     assert [entry.index for entry in again.durable.entries] == [1, 2, 3, 4, 5]
     assert again.durable.hard_state == HardState(term=Term(1), vote=NodeName("node1"))
     await again.close()
+
+
+class QuickExecutor(ThreadPoolExecutor):
+    """Each call has ended when it is awaited, as after a preemption of the caller."""
+
+    def submit(self, *arguments):
+        wait([future := super().submit(*arguments)])
+        return future
+
+
+async def test_close_reports_the_last_write_however_early_the_thread_ends(tmp_path: Path) -> None:
+    asyncio.get_running_loop().set_default_executor(QuickExecutor())
+    create_log(tmp_path, NODE1)
+    outcome = Outcome(tmp_path)
+    outcome.writer.put(write(1))
+    await outcome.writer.close()
+    assert outcome.persisted == [1]
 
 
 async def test_writes_overtake_a_snapshot_and_the_log_begins_after_it(tmp_path: Path) -> None:

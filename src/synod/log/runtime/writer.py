@@ -140,6 +140,8 @@ class LogWriter:
         """Finish the queued writes, then close the log."""
         self._queue.put(None)
         await asyncio.to_thread(self._thread.join)
+        # That need not yield if the thread has already ended, but the thread's last report must run.
+        await asyncio.sleep(0)
         if self._saving is not None:
             await self._saving
         self._second_thread.shutdown()
