@@ -135,7 +135,8 @@ def functions(cases: list[str]) -> Counter[str]:
     ("tier", "phase", "cases"),
     [
         ("fast", "no-nodes", {"table": 4, "seeds": 1, "mount": 1}),
-        ("check", "no-nodes", {"table": 4, "seeds": 3, "slow": 1, "mount": 1, "race": 1, "long": 3}),
+        ("check", "no-nodes", {"table": 4, "seeds": 3, "slow": 1, "mount": 1}),
+        ("check", "simulations", {"race": 1, "long": 3}),
         ("check", "nodes", {"smoke": 1}),
         ("full", "no-nodes", {"table": 4, "seeds": 15, "slow": 1, "mount": 1, "only_in_full": 1}),
         ("full", "simulations", {"race": 2, "long": 3}),

@@ -6,11 +6,13 @@ that a run without ``--tier`` lacks.
 """
 
 import math
+import re
 import shlex
 import subprocess
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -70,7 +72,6 @@ class Phase(StrEnum):
     ROTATION = "rotation"
     """Only in the tier FULL: the tests on nodes of which it runs as many as its time allows."""
     SIMULATIONS = "simulations"
-    """Only in the tiers FULL and RELEASE. In the others, these tests are part of NO_NODES."""
 
 
 class _Scheduler(LoadFileScheduling):
@@ -145,22 +146,19 @@ def _may_boot_nodes(config: pytest.Config, module: Path) -> bool:
     return module.is_relative_to(config.rootpath / NODES) or "mark.system" in module.read_text()
 
 
-def _may_simulate(config: pytest.Config, module: Path) -> bool:
-    """Whether the phase SIMULATIONS imports a module."""
-    return f"{module}/".startswith(tuple(f"{config.rootpath}/{name}/" for name in SIMULATIONS))
+@cache
+def _simulates(root: Path, module: Path) -> bool:
+    """Whether load cannot fail the tests of a module. A child process would have a real timeout."""
+    is_listed = f"{module}/".startswith(tuple(f"{root}/{name}/" for name in SIMULATIONS))
+    return is_listed and not re.search(r"import subprocess|mark\.system", module.read_text())
 
 
 def _phase(item: pytest.Item, fixed: set[pytest.Item]) -> Phase:
-    tier = _tier(item.config)
-    if item.get_closest_marker("system"):
-        if not _may_boot_nodes(item.config, item.path):
-            return Phase.NO_NODES
-        return Phase.ROTATION if tier is Tier.FULL and item not in fixed else Phase.NODES
-    if tier in (Tier.FAST, Tier.CHECK) or not _may_simulate(item.config, item.path):
+    if _simulates(item.config.rootpath, item.path):
+        return Phase.SIMULATIONS
+    if not (item.get_closest_marker("system") and _may_boot_nodes(item.config, item.path)):
         return Phase.NO_NODES
-    # A child process has a real timeout. A new example of a property test should fail early in the run.
-    is_early = hasattr(item.module, "subprocess") or _is_property_test(item)
-    return Phase.NO_NODES if is_early else Phase.SIMULATIONS
+    return Phase.ROTATION if _tier(item.config) is Tier.FULL and item not in fixed else Phase.NODES
 
 
 def _put_long_modules_first(items: list[pytest.Item]) -> None:
@@ -306,14 +304,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    imports = {
-        Phase.NODES: _may_boot_nodes,
-        Phase.ROTATION: _may_boot_nodes,
-        Phase.SIMULATIONS: _may_simulate,
-    }.get(config.getoption("phase"))
-    if imports and collection_path.match("test_*.py"):
-        return None if imports(config, collection_path) else True
-    return None
+    if not (phase := config.getoption("phase")) or not collection_path.match("test_*.py"):
+        return None
+    if phase in (Phase.NODES, Phase.ROTATION):
+        is_needed = _may_boot_nodes(config, collection_path)
+    else:
+        is_needed = _simulates(config.rootpath, collection_path) == (phase == Phase.SIMULATIONS)
+    return None if is_needed else True
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
