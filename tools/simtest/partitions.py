@@ -115,6 +115,9 @@ def split(rng: Rng, world: CheckedWorld) -> None:
     for unit in (PROXY, ADDRESS):
         world.wait(world.synodctl(names[0], StartUnits(unit=unit, is_waiting=False)))
     _expect(world, [names], "F2", is_exact=True)
+    # A node takes part in the election only if the log has its annotation.
+    agents = [one.agent for one in world.machines.values() if one.agent is not None]
+    world.run_until(lambda: all(one.node.view.are_units_read for one in agents), "all units are read")
     world.run(USEC_PER_SEC)  # a node that boots alone knows the entries that it has seen committed
     side = [name for name in names if rng.chance(0.5)]
     world.network.isolate(side.__contains__, names)
