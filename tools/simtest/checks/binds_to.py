@@ -5,7 +5,9 @@ A unit is an orphan while it is active and its provider is up nowhere, because t
 or lost its machine. The time counts from the latest of: the start of that period, when the node's agent last
 caught up with the log, when the unit's stop last waited for its own dependents, and when a node of the
 provider was last unattended, or lost in a paused cluster. It also counts from the last failure of the calls
-to PID 1 on the unit's node, or on the node where the provider has ended (docs/safety.md, 3.17).
+to PID 1 on the unit's node, or on the node where the provider has ended (docs/safety.md, 3.17), and from the
+last moment at which the node lacked streams to a majority of three or more voters, even if too briefly to
+lose the quorum. The leader takes that for an outage of the network, and begins its wait for a peer again.
 """
 
 from dataclasses import dataclass
@@ -15,7 +17,9 @@ from simtest.checks.base import Checker, Machines, has_stalled, is_active
 from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
+from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
+from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState
 from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.state import ClusterState
@@ -40,6 +44,12 @@ class _Binding:
     boot: int
     unit: UnitName
     provider: UnitName
+
+
+def _lacks_majority(node: Node) -> bool:
+    voters, view = node.log_core.electors, node.view
+    reached = sum(name == view.me or name in view.connected for name in voters)
+    return len(voters) > 2 and reached < majority(len(voters)) and not view.state.is_child(view.me)
 
 
 class BindsToChecker(Checker):
@@ -104,7 +114,7 @@ class BindsToChecker(Checker):
         if agent is None or not agent.node.log_core.quorate or not agent.node.view.is_current:
             self._knowing_since.pop(name, None)
             return
-        if stood_still or name not in self._knowing_since:
+        if stood_still or name not in self._knowing_since or _lacks_majority(agent.node):
             self._knowing_since[name] = now
         for binding, since in list(self._orphans.items()) if self._orphans else ():
             is_here = binding.node == name and binding.boot == machine.boots
