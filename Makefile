@@ -112,7 +112,7 @@ containers: $(if $(IS_ROOT),host)
 SEEDS := 100000
 FROM := 0
 
-soak: venv ## fuzz runs with 100,000 seeds in the simulator (two hours); stops at the first violated invariant
+soak: venv ## fuzz runs with 100,000 seeds in the simulator (many hours); stops at the first violated invariant
 	@PYTHONPATH=src:tools $(PYTHON) -B -m soak.soak --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
 		$(if $(CALM),--calm) $(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
 

@@ -77,7 +77,7 @@ def test_an_undecided_seed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     played = play_chunk(range(3, 5))
     assert (played.seeds, played.failed) == (2, None)
     assert [text.partition(" is undecided: ")[0] for text in played.undecided] == ["seed 3", "seed 4"]
-    again = "play it again: PYTHONPATH=src:tools /usr/bin/python3 -B -m"
+    again = "play it again: PYTHONPATH=src:tools build/venv/bin/python -B -m"
     assert f"{again} simtest 3" in played.undecided[0], "this seed has a history of locks"
     assert f"{again} simtest.log 4" in played.undecided[1]
 

@@ -61,7 +61,7 @@ def parse_numbers(text: str) -> tuple[int, ...]:
 def name_fuzz_run(module: str, seed: object, numbers: Sequence[int] | None) -> str:
     """Return the command that replays a fuzz run with only the faults of these numbers."""
     some = "" if numbers is None else f" {_format_numbers(numbers)}"
-    return f"PYTHONPATH=src:tools /usr/bin/python3 -B -m {module} {seed}{some}"
+    return f"PYTHONPATH=src:tools build/venv/bin/python -B -m {module} {seed}{some}"
 
 
 def _format_numbers(numbers: Sequence[int]) -> str:
