@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Records what a release stores, as test data in a new directory of tests/stored/.
 
-    PYTHONPATH=src:tools /usr/bin/python3 -m harness.stored COMMIT
+    PYTHONPATH=src:tools build/venv/bin/python -m harness.stored COMMIT
 
 The package of that commit runs a cluster in a lab. Its files are recorded twice: in log.tar.xz the log
 begins with entry 1, and in snapshot.tar.xz with a snapshot. Each archive has a directory for each node, and
