@@ -29,7 +29,7 @@ def test_who_is_left_out_takes_its_time() -> None:
 
 
 def numbers_in(error: pytest.ExceptionInfo[AssertionError], module: str) -> tuple[int, ...]:
-    found = re.search(rf"python3 -B -m {re.escape(module)} \d+ (\S+)$", error.value.__notes__[0])
+    found = re.search(rf"python -B -m {re.escape(module)} \d+ (\S+)$", error.value.__notes__[0])
     assert found is not None, error.value.__notes__
     return parse_numbers(found[1])
 
