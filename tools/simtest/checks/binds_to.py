@@ -16,7 +16,8 @@ from typing import Final
 from simtest.checks.base import Checker, Machines, has_stalled, is_active
 from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_SEC
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
 from synod.log.protocol.quorum import majority
@@ -128,12 +129,16 @@ class BindsToChecker(Checker):
                 or self._lacks_pid1(machine, binding)
             ):
                 self._orphans[binding] = now
-            elif is_here and max(since, self._knowing_since[name]) + self._bound() < now:
+            elif is_here and max(since, self._knowing_since[name]) + self._bound(binding) < now:
                 self._require_stop_job(machine, binding)
 
-    def _bound(self) -> int:
+    def _bound(self, binding: _Binding) -> int:
         longest = max(lease for one in self._machines.values() for lease in one.leases)
-        return BOUND_USEC + max(0, longest - DEFAULT_LEASE_USEC) * 3 // 5
+        bound = BOUND_USEC + max(0, longest - DEFAULT_LEASE_USEC) * 3 // 5
+        home, timing = self._ended_on.get(binding.provider), LeaseTiming(lease=Usec(longest))
+        # The leader gives PID 1 the time to restart a hung agent, before it declares the node lost.
+        is_hung = home is not None and home.agent is not None and home.agent.is_frozen
+        return bound + timing.hang if is_hung and timing.restarts_hung_agent else bound
 
     def _lacks_pid1(self, machine: Machine, binding: _Binding) -> bool:
         """Whether no agent can read the provider's end, or request the unit's stop job."""
