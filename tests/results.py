@@ -137,7 +137,8 @@ class Recorder:
         terminal = self._config.pluginmanager.get_plugin("terminalreporter")
         failures = [result for result in self.earlier if result.outcome == "failed"]
         for result in self.earlier:
-            terminal.stats.setdefault(f"{result.outcome} earlier", []).append(result)
+            report = pytest.TestReport(result.test, ("", None, ""), {}, result.outcome, None, "call")
+            terminal.stats.setdefault(f"{result.outcome} earlier", []).append(report)
         terminal._known_types = None  # the kinds of results in the last line, which pytest has cached
         for result in failures:
             self._show(f"{result.test}, in an earlier run on the same inputs", result.details)

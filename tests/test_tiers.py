@@ -17,7 +17,8 @@ from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SIMULATIONS, Tier
 
 pytestmark = pytest.mark.slow
 
-PLUGINS = "no:cacheprovider", "xdist.plugin", "pytest_timeout", "tests.results", "tests.tiers"
+PLUGINS = "no:cacheprovider", "xdist.plugin", "pytest_timeout", "_hypothesis_pytestplugin"
+PLUGINS += "tests.results", "tests.tiers"
 PYTEST = (sys.executable, "-B", "-m", "pytest", "-q", *(f"-p{name}" for name in PLUGINS))
 UNITS = """
 @pytest.mark.parametrize("size", range(4))
@@ -250,8 +251,9 @@ def steps(empty: Project) -> Project:
 def play(project: Project, *options: str, **variables: str) -> tuple[int, str]:
     """Return the exit status of a run with saved results, and the tests that it has begun."""
     project.write("build/ran", "")
-    status = project.run(*PYTEST, "--results=build/results.db", *options, **variables).returncode
-    return status, " ".join((project.root / "build/ran").read_text().split())
+    done = project.run(*PYTEST, "--results=build/results.db", *options, **variables)
+    assert "Traceback" not in done.stdout
+    return done.returncode, " ".join((project.root / "build/ran").read_text().split())
 
 
 def test_a_run_resumes_and_a_failure_is_not_retried(steps: Project) -> None:
