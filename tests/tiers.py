@@ -49,7 +49,7 @@ FULL_CASES_MIN: Final = 2
 """The tier FULL runs at least so many cases of each sweep."""
 FULL_SEEDS_FACTOR: Final = 5
 """Outside the scenarios, the tier FULL runs so many times the cases that CHECK runs of a sweep."""
-ROTATION_SEC: Final = 18 * 60
+ROTATION_SEC: Final = 12 * 60
 """What the other phases of the tier FULL leave of an hour, on two processors."""
 NODES_TIMEOUT_SEC: Final = 1800
 """Replaces the timeout of pyproject.toml for a test on nodes, which may build an image of its own."""

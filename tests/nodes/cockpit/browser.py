@@ -92,7 +92,7 @@ class Browser:
 
 @contextmanager
 def chromium() -> Iterator[Browser]:
-    # Only make check-full installs Selenium, but every tier collects this module.
+    # Every tier collects this module, and few run it.
     from selenium import webdriver
     from selenium.webdriver.chrome.service import Service
 
