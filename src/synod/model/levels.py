@@ -16,7 +16,7 @@ from synod.base.codec import SINCE
 from synod.model.commands import NodeState
 from synod.model.state import ClusterState
 
-SUPPORTED_LEVEL: Final = 2
+SUPPORTED_LEVEL: Final = 3
 """The highest level that this version can apply. It rises by one in a release that changes the log."""
 OLDEST_LEVEL: Final = 2
 """The level of the previous release. Below it, this version applies the log but starts and moves no unit."""
