@@ -267,3 +267,11 @@ def defects(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
     if _is_single(row) and len({disk.size_bytes for disk in online.values()}) > 1:
         found.append(_sizes(online))
     return found
+
+
+def is_reserved(row: Row, node: NodeName) -> bool:
+    """Whether all disks below the mounts of a unit are reserved under the node's present grant.
+
+    A successor then preempts that key before it mounts, or does not mount. No node reserves a disk yet.
+    """
+    return False
