@@ -119,6 +119,7 @@ def test_all_keys():
         "HealthCheckRise=4",
         "FailbackDelaySec=1min",
         "KillMountUsers=no",
+        "StayWithData=no",
         "FailureRetry=yes",
     )
     assert found == UnitSpec(
@@ -184,6 +185,7 @@ def test_all_keys():
         health_rise=4,
         failback_delay_usec=60_000_000,
         kills_mount_users=False,
+        stays_with_data=False,
         retries_after_expiry=True,
     )
 

@@ -77,6 +77,7 @@ from synod.model.commands import (
     UnitExited,
     UseTicket,
 )
+from synod.model.data_reports import Data, ReportData
 from synod.model.disks import Disk, ReportDisks
 from synod.model.encoding import COMMANDS, PARTS, decode_command, encode_command
 from synod.model.files.aliases import Alias, ReportNames
@@ -149,7 +150,8 @@ GOLDEN: list[tuple[Command, str]] = [
         "91a9782e73657276696365",
     ),
     (SetMask(unit=DB, is_masked=True, may_stop=True), "94ccc2aa64622e73657276696365c3c3"),
-    (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
+    (MoveUnit(unit=DB, node=B, along=(DB,), is_forced=True),
+     "950aaa64622e73657276696365a16291aa64622e73657276696365c3"),
     (
         Plan(revision=7, grants=(NewGrant(unit=DB, instance=0, node=A, in_place=True),),
              revokes=(Revocation(unit=WEB, instance=1, epoch=Epoch(5)),)),
@@ -179,6 +181,8 @@ GOLDEN: list[tuple[Command, str]] = [
      "9610a1619091a162079192a16205"),
     (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
      "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
+    (ReportData(node=A, found=(Data(unit=DB, local="l", is_certain=True, remote="r", shared="s"),)),
+     "93ccc8a1619197aa64622e73657276696365a16cc3a172a173a0c2"),
     (NoteJobs(node=A, unit=DB, note=JobNote(timeout_usec=7, is_working=True, refusal="r", check_error="e")),
      "94ccb7a161aa64622e736572766963659807c3a172a16500a0c2c2"),
     (SetAttribute(node=A, name="n", value="v", boot="b1", is_by_program=True), "9614a161a16ea176a26231c3"),
@@ -233,6 +237,7 @@ GOLDEN: list[tuple[Command, str]] = [
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [
+    (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
@@ -378,7 +383,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 78
+TAGS_ASSIGNED = 79
 """The number of tags that were ever assigned. It never decreases."""
 
 

@@ -13,6 +13,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model import commands
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import Command, Desired, NodeState, Proof, RequestedRole, StopReason, TicketVerb
+from synod.model.data_reports import Data, ReportData
 from synod.model.disks import Disk, ReportDisks
 from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.placement import Share
@@ -209,6 +210,11 @@ anything = st.one_of(
         node=nodes,
         next_run=st.builds(NextRun, service=units, due_usec=st.integers(0, 2), revision=st.just(0)),
         has_missed_run=st.booleans(),
+    ),
+    builds(
+        ReportData,
+        node=nodes,
+        found=st.tuples(st.builds(Data, unit=units, local=st.just("/a"), is_certain=st.booleans())),
     ),
     builds(
         ReportDisks,

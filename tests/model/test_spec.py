@@ -100,6 +100,7 @@ specs = st.builds(
     node_check=st.sampled_from(["", "fit"]),
     failback_delay_usec=st.integers(0, 9),
     kills_mount_users=st.booleans(),
+    stays_with_data=st.booleans(),
     retries_after_expiry=st.booleans(),
 )
 OTHERS = {

@@ -113,6 +113,7 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "HealthCheckRise": ("health_rise", parse_threshold),
     "NodeCheck": ("node_check", parse_node_check),
     "KillMountUsers": ("kills_mount_users", parse_yes_no),
+    "StayWithData": ("stays_with_data", parse_yes_no),
 }
 """Key -> (field of UnitSpec, parser), for the keys whose last assignment wins."""
 

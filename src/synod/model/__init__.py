@@ -24,6 +24,7 @@ Units:
 - node_checks, failback: what the results of NodeCheck= mean, and when a unit may fail back.
 - timers: the next run of a timer.
 - disks, disk_rules: what the nodes see of the devices of mounts, and where these may start.
+- data_reports, data: where services keep their data, and which nodes that leaves them.
 - job_notes: the slow and the refused jobs of a unit on each node.
 - ocf, ocf_rules: the instances of OCF clones, and the rules for their commands.
 - copies: which copies of a replicated device are current.

@@ -26,6 +26,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName, state_word
 from synod.base.node_map import from_bitmap
+from synod.model import data
 from synod.model.commands import (
     AdoptSpec,
     Change,
@@ -304,7 +305,7 @@ def _obstacle(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> str:
             "its annotation differs from the adopted one; make them equal, or adopt it with: "
             f"synodctl adopt {row.unit} --from {node}"
         )
-    return ""
+    return data.obstacle(row, node, row.hosts())
 
 
 def absence(unit: UnitName, row: Row | None, nodes: dict[NodeName, NodeRow]) -> str:

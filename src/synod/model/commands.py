@@ -15,6 +15,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.applications import ApplicationCommand
+from synod.model.data_reports import ReportData
 from synod.model.disks import ReportDisks
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand
@@ -404,6 +405,8 @@ class MoveUnit:
     node: NodeName
     along: tuple[UnitName, ...] = ()
     """The other units of its group, which move too."""
+    is_forced: bool = field(default=False, metadata={SINCE: 3})
+    """Whether the local data of these units counts as being on ``node`` from now on."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -1024,6 +1027,7 @@ Command = (
     | Fenced
     | ReportDevices
     | ReportDisks
+    | ReportData
     | NoteJobs
     | SetAttribute
     | ForgetFailures

@@ -19,7 +19,7 @@ from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.model import adoption, disk_rules
+from synod.model import adoption, data, disk_rules
 from synod.model.commands import (
     Desired,
     MoveUnit,
@@ -55,6 +55,8 @@ def record_move(rows: Mapping[UnitName, Row], command: MoveUnit, index: int) -> 
         row.pin = None if command.node in row.staying_on or _follows(row, group) else command.node
         row.fail_counts.pop(command.node, None)
         row.awaited = None
+        if command.is_forced:
+            row.data = data.after_forced_move(row, command.node)
     rows[command.unit].revision = index
     return tuple(group)
 

@@ -7,8 +7,8 @@ The row of a stopped instance records the stop. That matters only if something o
 could start the instance: an annotation, a link in a .wants directory, a timer. Only a node knows its own
 files, so each member reports that it has nothing of that kind, and the last report removes the row.
 
-Invariant 1: no row is removed that is wanted, masked or has failed, that has a grant or an instance that may
-    run, or that another part of the state refers to.
+Invariant 1: no row is removed that is wanted, masked or has failed, that has local data, a grant or an
+    instance that may run, or that another part of the state refers to.
 Invariant 2: a report counts only while its node stays online with the same agent, and the row is unchanged.
 """
 
@@ -18,7 +18,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.early.unit_names import template_of
-from synod.model import adoption
+from synod.model import adoption, data
 from synod.model.commands import Change, NodeState, ReportUnnamed
 from synod.model.rows import NodeRow, Row
 from synod.model.spec_index import Edges, SpecIndex
@@ -32,7 +32,8 @@ def is_idle_instance(row: Row) -> bool:
     if template_of(row.unit) is None or row.comes_back or row.grants or row.found or row.stopping:
         return False
     has_failed = bool(row.fail_counts) or (row.failure is not None and not row.failure.is_done)
-    return not (has_failed or row.is_masked) and all(state == "inactive" for state in row.observed.groups)
+    is_kept = has_failed or row.is_masked or bool(data.bindings(row))
+    return not is_kept and all(state == "inactive" for state in row.observed.groups)
 
 
 def has_reported(row: Row, node: NodeRow) -> bool:

@@ -34,6 +34,7 @@ from synod.model.commands import (
     SetNode,
     StopReason,
 )
+from synod.model.data_reports import Data
 from synod.model.disks import Disk
 from synod.model.job_notes import JobNote
 from synod.model.spec import Reaction, UnitSpec
@@ -205,6 +206,8 @@ class Row:
     """For an address: the unit for which it was last started (addresses.py)."""
     is_masked: bool = field(default=False, metadata={SINCE: 2})
     """Whether the desired state must remain stopped (docs/safety.md, 6.7)."""
+    data: dict[NodeName, Data] = field(default_factory=dict, metadata={SINCE: 3})
+    """For a service: where it has kept data on each node on which it has run (data.py)."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""
@@ -226,6 +229,7 @@ class Row:
             disks=dict(self.disks),
             job_notes=dict(self.job_notes),
             unnamed_on=dict(self.unnamed_on),
+            data=dict(self.data),
         )
 
     @property
@@ -411,6 +415,8 @@ class Row:
         self.disks.pop(node, None)
         self.job_notes.pop(node, None)
         self.unnamed_on.pop(node, None)
+        if node in self.data:
+            self.data[node] = replace(self.data[node], is_lost=True)
         self.note_stop_job(node, is_stopped=False)
         self.note_waiting(node, is_waiting=False)
 

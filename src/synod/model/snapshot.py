@@ -43,6 +43,7 @@ from synod.model.commands import (
     SetNode,
     StopReason,
 )
+from synod.model.data_reports import Data
 from synod.model.disks import Disk
 from synod.model.files.aliases import Alias, ReportNames
 from synod.model.files.store import FileStore, NodeFiles, ReportFiles
@@ -91,6 +92,7 @@ _FIELDS: Final[dict[type, tuple[str, ...]]] = {
         Alarm,
         Affinity,
         Condition,
+        Data,
         Disk,
         OneshotResult,
         Failure,
@@ -333,6 +335,7 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]], node_set: Callable[[
         for node, oneshot_result in named.get("oneshot_results", {}).items()
     }
     named["disks"] = {node: _make(Disk, disk) for node, disk in named.get("disks", {}).items()}
+    named["data"] = {node: _make(Data, one) for node, one in named.get("data", {}).items()}
     named["job_notes"] = {node: _make(JobNote, note) for node, note in named.get("job_notes", {}).items()}
     if named.get("next_run") is not None:
         named["next_run"] = _make(NextRun, named["next_run"])

@@ -198,6 +198,8 @@ class UnitSpec:
     """The number of consecutive successful checks after which the node has passed a NodeCheck=."""
     failback_delay_usec: int = field(default=0, metadata={SINCE: 2})
     """How long a node must have been the better one before a floating unit fails back to it."""
+    stays_with_data: bool = field(default=True, metadata={SINCE: 3})
+    """Whether data on a node's own disk binds the unit to that node (StayWithData=); see data.py."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):

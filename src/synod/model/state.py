@@ -19,7 +19,7 @@ from typing import assert_never
 
 from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_unit_name, state_word
-from synod.model import adoption, disk_rules, failback, members, parents, prerelease
+from synod.model import adoption, data, disk_rules, failback, members, parents, prerelease
 from synod.model.addresses import OWNER_LEVEL, Addresses
 from synod.model.adoption import SURPLUS_LEVEL, Annotations, end_surplus
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
@@ -83,6 +83,7 @@ from synod.model.commands import (
     UseTicket,
 )
 from synod.model.commands import Change as Change
+from synod.model.data_reports import ReportData
 from synod.model.disks import ReportDisks
 from synod.model.facts import Facts
 from synod.model.failures import reset_failed
@@ -233,6 +234,7 @@ class ClusterState:
                 row.pin = None
             if row.unnamed_on and not isinstance(command, ReportUnnamed):
                 row.unnamed_on = {}
+            data.settle(row)
         if self.alarms and not change.refusal:
             self.alarms = uncured(self.alarms, self.rows, self.nodes, self.specs, self.level)
         if change.nodes:
@@ -333,6 +335,7 @@ class ClusterState:
                 | RemoveNode()
                 | ReportDevices()
                 | ReportDisks()
+                | ReportData()
                 | NoteJobs()
                 | ReportSpecs()
                 | ReportUnnamed()
@@ -395,6 +398,8 @@ class ClusterState:
                 )
             case ReportDisks():
                 return disk_rules.record(self.rows, command)
+            case ReportData():
+                return data.record(self.rows, command)
             case NoteJobs():
                 self.rows[command.unit].note_jobs(command.node, command.note)
                 return Change(units=(command.unit,))

@@ -26,6 +26,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.model import data
 from synod.model.commands import (
     SKIPPED,
     CountFailures,
@@ -260,9 +261,10 @@ def eligible_nodes(row: Row, nodes: Mapping[NodeName, NodeRow], specs: SpecIndex
     spec = row.spec
     if spec is None:
         return []
+    with_data = data.confined_to(row)
     return [
         name
-        for name in sorted(set(spec.nodes)) or row.reports
+        for name in (sorted(set(spec.nodes)) or row.reports if with_data is None else sorted(with_data))
         if name in row.reports
         and specs.is_same(row.reports[name], spec)
         and nodes[name].state is not NodeState.LEFT

@@ -65,6 +65,7 @@ _OURS: Final = (
     "HealthCheckRise",
     "NodeCheck",
     "KillMountUsers",
+    "StayWithData",
     "FailureRetry",
 )
 """The keys of [X-Synod] that systemd does not have in [Unit], [Service] or [Install]."""

@@ -27,6 +27,7 @@ _COMPULSORY: Final = ("Requires", "BindsTo")
 _EXCLUSIVE_KEYS: Final = (
     "Prefer",
     "Stickiness",
+    "StayWithData",
     "Priority",
     "ColocateWith",
     "SeparateFrom",

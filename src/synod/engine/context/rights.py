@@ -22,6 +22,7 @@ from synod.model.commands import (
     SaveMember,
     SetSite,
 )
+from synod.model.data_reports import ReportData
 from synod.model.disks import ReportDisks
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import RecordPush, Subscribe
@@ -74,6 +75,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | ReportFiles()
             | ReportNames()
             | ReportDisks()
+            | ReportData()
             | NoteJobs()
             | ReportTimer()
             | commands.Observe()

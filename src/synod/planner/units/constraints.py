@@ -10,7 +10,7 @@ from itertools import chain
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.model import adoption, disk_rules
+from synod.model import adoption, data, disk_rules
 from synod.model.attributes import INFINITY, format_score, is_number
 from synod.model.commands import FINISHED_NORMALLY, SKIPPED, Desired, NodeState, StopReason
 from synod.model.node_checks import is_undecided
@@ -98,6 +98,7 @@ def _passing(
     state: ClusterState, row: Row, spec: UnitSpec, node: NodeName, placed: Placed
 ) -> Iterator[Reason]:
     for text in (
+        data.obstacle(row, node, placed.get(spec.unit, ())) if row.data else "",
         _unlike(state, row, spec, node),
         f"moved to {row.pin}" if row.pin not in (None, node) else "",
         f"the unit waits for {row.awaited}" if awaited(state, row) not in (None, node) else "",

@@ -8,6 +8,7 @@ node, the others have to go there too, or the follower cannot run. This module f
 from collections.abc import Iterator
 
 from synod.base.ids import NodeName, UnitName
+from synod.model import data
 from synod.model.node_checks import pending_checks
 from synod.model.rows import Row, barred
 from synod.model.state import ClusterState
@@ -47,7 +48,7 @@ def _is_settled(row: Row) -> bool:
 
 
 def cannot_follow(state: ClusterState, row: Row) -> bool:
-    """Whether a unit's annotation excludes the node of a single instance that it is colocated with.
+    """Whether a unit's annotation or data excludes the node of a single instance that it is colocated with.
 
     A check whose first result is pending does not count, because the group would move in vain.
     """
@@ -57,7 +58,11 @@ def cannot_follow(state: ClusterState, row: Row) -> bool:
         _is_settled, (state.rows[name] for name in row.spec.colocate_with if name in state.rows)
     )
     nodes = (state.nodes[name] for other in partners for name in other.hosts())
-    return any(barred(row.spec, node, pending_checks(state.rows, state.edges, node)) for node in nodes)
+    return any(
+        barred(row.spec, node, pending_checks(state.rows, state.edges, node))
+        or data.obstacle(row, node.name)
+        for node in nodes
+    )
 
 
 def common_node(state: ClusterState, placer: Placer, row: Row, group: list[Row]) -> NodeName | None:

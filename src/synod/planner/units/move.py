@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.node_map import NodeMap
-from synod.model import adoption
+from synod.model import adoption, data
 from synod.model.attributes import INFINITY
 from synod.model.commands import Desired, MoveUnit, NodeState
 from synod.model.rows import Row
@@ -61,6 +61,16 @@ def plan_move(
     return f"'{unit}' cannot move off '{source}' ({reasons or 'the cluster has no other node'})"
 
 
+def plan_forced_move(
+    state: ClusterState, unit: UnitName, node: NodeName, reachable: Container[NodeName]
+) -> MoveUnit | str:
+    """Like plan_move(), but the local data of the group counts as being on the target."""
+    bound = [row for row in _group(state, unit) if data.bindings(row)]
+    rows = {row.unit: replace(row, data=data.after_forced_move(row, node)) for row in bound}
+    move = plan_move(replace(state, rows=state.rows | rows), unit, node, reachable)
+    return move if isinstance(move, str) else replace(move, is_forced=bool(bound))
+
+
 def _is_single(row: Row) -> bool:
     return row.spec is not None and row.spec.instances == 1
 
@@ -97,6 +107,8 @@ def _followers(state: ClusterState, unit: UnitName) -> Iterator[UnitName]:
 def _reasons_to_stay(state: ClusterState, coming: list[Row], node: NodeName | None) -> Iterator[str]:
     """Yield the reasons why these units, or their dependents, would not start again after a move."""
     for row in coming:
+        if data.bindings(row) and (node is None or data.obstacle(row, node)):
+            yield f"'{row.unit}' stays with its data in {data.whereabouts(row)}; {data.release_hint(row)}"
         if surplus := adoption.surplus(row, state.nodes, state.specs):
             yield surplus
         if row.is_frozen and row.grants:

@@ -12,6 +12,7 @@ from itertools import chain
 from synod.base.ids import NodeName, UnitName
 from synod.model.adoption import adopted_digest
 from synod.model.attributes import INFINITY
+from synod.model.data import bindings
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -90,7 +91,7 @@ class ScoreTables:
         """List the nodes whose score may differ from the base table of the annotation."""
         same = row.reports.groups.get(adopted_digest(row, self._state.specs), frozenset())
         separated_units = self.separated_units(row)
-        if row.disks or any(name in along for name in separated_units):
+        if row.disks or bindings(row) or any(name in along for name in separated_units):
             return self._nodes
         taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *separated_units))
         special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds the units that cannot be taken over because of other units, for ``synodctl bounds``.
 
-The result follows from the annotations, not from the current placement. Capacity and SeparateFrom= are not
-considered.
+The result follows from the annotations and the units' data, not from the current placement. Capacity and
+SeparateFrom= are not considered.
 """
 
 from collections.abc import Mapping
 
 from synod.base.ids import NodeName, UnitName
+from synod.model.data import confined_to
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit_recovery import eligible_nodes
@@ -26,7 +27,7 @@ def eligible_hosts(state: ClusterState) -> dict[UnitName, list[NodeName]]:
     for unit, row in state.rows.items():
         if (spec := row.spec) is not None:
             same = (nodes for text, nodes in row.reports.groups.items() if state.specs.is_same(text, spec))
-            key = (tuple(same), spec.nodes, spec.avoid_nodes, spec.where)
+            key = (tuple(same), spec.nodes, spec.avoid_nodes, spec.where, confined_to(row))
             if key not in known:
                 known[key] = sorted(eligible_nodes(row, state.nodes, state.specs))
             hosts[unit] = known[key]

@@ -3,7 +3,7 @@
 
 The rules repeat those of units/constraints.py, and a test checks that the two agree. For a unit named in
 ColocateWith=, only the obstacles that keep it off the same node are considered. No change removes
-an obstacle that rests on a fact about data (model/facts.py).
+an obstacle that rests on a fact about data (model/facts.py, model/data.py).
 """
 
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from synod.base.ids import NodeName, UnitName
-from synod.model import adoption, disk_rules
+from synod.model import adoption, data, disk_rules
 from synod.model.attributes import INFINITY
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.placement import Use
@@ -98,7 +98,7 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
     yield from _machine(node, row, spec)
     if row.grant_on(name) is not None:
         return  # the unit runs there, or continues when the node is back
-    if _may_lack_data(state, spec, node):
+    if _may_lack_data(state, spec, node) or data.obstacle(row, name, row.hosts()):
         yield ()
     else:
         yield from _annotation(spec, node)
@@ -163,6 +163,7 @@ def _follows_data(state: ClusterState, unit: UnitName, node: NodeName, path: tup
     spec = state.rows[unit].spec if unit in state.rows and unit not in path else None
     return spec is not None and (
         _may_lack_data(state, spec, state.nodes[node])
+        or bool(data.obstacle(state.rows[unit], node))
         or any(_follows_data(state, name, node, (*path, unit)) for name in spec.colocate_with)
     )
 
