@@ -22,4 +22,4 @@ def test_only_a_virtual_machine_is_one(
 
 def test_nobody_to_ask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert virtualization() == ""
+    assert virtualization() == "unknown"

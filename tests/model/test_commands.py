@@ -120,8 +120,9 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
-                level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000),
-        "9b04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440",
+                level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000,
+                is_virtual=True),
+        "9c04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440c3",
     ),
     (ReportManager(node=A, is_unresponsive=True, lacks_bus=False), "944ca161c3c2"),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
@@ -174,8 +175,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (AcknowledgeAlarms(indexes=(7,)), "922d9107"),
     (ResetFailed(units=(DB,)), "922e91aa64622e73657276696365"),
     (
-        Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7),
-        "970fa161a26231a6646576696365a162a36f666607",
+        Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7, disk="sbd"),
+        "980fa161a26231a6646576696365a162a36f666607a3736264",
     ),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),)),
      "9610a1619091a162079192a16205"),
@@ -239,6 +240,15 @@ GOLDEN: list[tuple[Command, str]] = [
 OLDER: list[tuple[Command, str]] = [
     (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
+    (
+        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
+                level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000),
+        "9b04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440",
+    ),
+    (
+        Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7),
+        "970fa161a26231a6646576696365a162a36f666607",
+    ),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
                                                 is_running=True),

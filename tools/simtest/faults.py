@@ -188,6 +188,12 @@ def _hang(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
         machine.hang_kernel(machine.hardware_watchdog_usec * (1500 + fault.amount) // 1000)
 
 
+def _pause_guest(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
+    """Pause a virtual machine for up to three of its leases."""
+    if machine.hardware_read.is_virtual:
+        machine.hang_kernel(max(machine.leases) * (500 + fault.amount * 5 // 2) // 1000, is_pause=True)
+
+
 def _crash_loop(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     """Kill the agent repeatedly for some seconds, each time shortly after its start."""
     until = world.clock.now + 2 * USEC_PER_SEC + fault.amount * 8 * USEC_PER_MSEC
@@ -528,6 +534,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "disk": _break_disk,
     "freeze": _freeze,
     "hang": _hang,
+    "pause guest": _pause_guest,
     "crashloop": _crash_loop,
     "holder": _power_cut_of_holder,
     "leader": _power_cut_of_leader,

@@ -494,6 +494,13 @@ def draw_hardware_watchdogs(rng: Rng, world: CheckedWorld) -> None:
             machine.set_hardware_watchdog(rng.pick((0, 1, 4, 10, 10)) * USEC_PER_SEC)
 
 
+def draw_guests(rng: Rng, world: CheckedWorld) -> None:
+    """In some clusters, make most machines virtual. They may then be paused."""
+    for machine in world.machines.values() if rng.chance(RARELY) else ():
+        if rng.chance(0.9):
+            machine.set_virtual()
+
+
 def draw_overlap(rng: Rng, world: CheckedWorld) -> list[Fault]:
     """Draw overlapping starts and stops of two units that are ordered but do not require each other.
 
@@ -575,6 +582,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     draw_readings(rng.fork("reading"), world)
     draw_leases(rng.fork("lease"), world)
     draw_hardware_watchdogs(rng.fork("hardware watchdog"), world)
+    draw_guests(rng.fork("guests"), world)
     if rng.chance(0.5):
         for machine in world.machines.values():
             machine.drift(world.clock, rng.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX))

@@ -69,6 +69,8 @@ def _draw_outage(rng: Rng, world: CheckedWorld, faults: list[Fault]) -> list[Fau
     machines, openings = list(world.machines.values()), list(_OPENINGS)
     if any(machine.hardware_watchdog_usec for machine in machines):
         openings += ["hang"] * (len(_OPENINGS) // 2)
+    if any(machine.hardware_read.is_virtual for machine in machines):
+        openings += ["pause guest"] * (len(_OPENINGS) // 2)
     if len(machines) > SINGLE_TIER_NODES_MAX:
         openings += ["parent"] * (len(_OPENINGS) // 2)
     aimed = replace(rng.pick(faults), is_aimed=True)

@@ -379,8 +379,8 @@ class Node:
                 self.view.outbox.enqueue(self.view.specs)
             case events.MembershipRefused():
                 components.floating.set_refused(is_refused=event.is_refused)
-            case events.HardwareWatchdogRead():
-                components.reporter.set_hardware_watchdog(event.timeout_usec)
+            case events.HardwareRead():
+                components.reporter.set_hardware(event)
             case events.ManagerChecked():
                 components.unresponsive.checked(event)
             case events.JobsListed():
@@ -644,6 +644,10 @@ class Node:
             if command.state is NodeState.ONLINE and command.has_watchdog is None:  # an agent has started
                 self._components.per_node.recovery.reset()
         elif isinstance(command, Fenced) and not change.refusal and self.view.is_registered:
+            self._count_fencing(command)
+
+    def _count_fencing(self, command: Fenced) -> None:
+        if self.state.nodes[command.node].state is NodeState.FENCED:
             self.fencings[command.node, command.proof.value] += 1
 
     def denied(self, req: ReqId, reason: str) -> None:

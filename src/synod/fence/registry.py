@@ -18,9 +18,11 @@ from synod.config.finding import Finding, finding
 from synod.fence.config import DIRECTORY, SUFFIX, DeviceError, FenceConfig, FenceDevice, Topology
 from synod.fence.core.protocol import Device, Level, total_timeout
 from synod.fence.delays import race_errors
+from synod.fence.disk.agents import SCSI
 from synod.fence.metadata import Metadata
 from synod.fence.reports import DeviceInfo, LevelInfo, NodeInfo
 from synod.fence.rules import Usage, judge
+from synod.model.commands import SBD_DISK, SCSI_DISK
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -209,6 +211,7 @@ class FenceRegistry:
             problem=next(unchecked, ""),
             timeout_usec=level.timeout_usec,
             is_auxiliary=level.is_auxiliary,
+            disk=_disk_of(level),
         )
 
     def _lack(self, node: NodeName) -> str:
@@ -230,3 +233,9 @@ def _shared(owners: Mapping[NodeName, FenceDevice]) -> Iterator[Finding]:
         message = f"'{node}' has the same device and port as '{first}'{where}"
         hint = "correct the address in [Options], or PortMap="
         yield DeviceError(file.path, file.line_of(node), message, hint).finding
+
+
+def _disk_of(level: Level) -> str:
+    if not all(device.needs_silence for device in level.devices):
+        return ""
+    return SCSI_DISK if any(device.agent == SCSI for device in level.devices) else SBD_DISK

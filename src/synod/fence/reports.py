@@ -38,6 +38,8 @@ class LevelInfo:
     """The digest of each device. This and the next fields are not set if the level has an error."""
     timeout_usec: int = 0
     is_auxiliary: bool = False
+    disk: str = ""
+    """SBD_DISK or SCSI_DISK if no device of the level switches the power."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

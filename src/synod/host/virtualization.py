@@ -6,15 +6,16 @@ from typing import Final
 
 _PROGRAM: Final = "systemd-detect-virt"
 _TIMEOUT_SEC: Final = 5
+_UNKNOWN: Final = "unknown"
 
 
 def virtualization() -> str:
-    """Return the name of the hypervisor; empty on hardware, in a container, or if it is unknown.
+    """Return the name of the hypervisor; empty on hardware or in a container, and "unknown" in doubt.
 
     A container is not paused separately from its host, and the host has to be checked on its own.
     """
     nearest, machine = _ask(), _ask("--vm")
-    return machine if machine == nearest != "none" else ""
+    return machine if machine != "none" and (machine == nearest or _UNKNOWN in (machine, nearest)) else ""
 
 
 def _ask(*options: str) -> str:
@@ -23,5 +24,5 @@ def _ask(*options: str) -> str:
             (_PROGRAM, *options), capture_output=True, text=True, check=False, timeout=_TIMEOUT_SEC
         )
     except (OSError, subprocess.TimeoutExpired):
-        return ""
-    return done.stdout.strip()
+        return _UNKNOWN
+    return done.stdout.strip() or _UNKNOWN

@@ -221,6 +221,8 @@ class SetNode:
     """Whether the node is leaving because its machine shuts down."""
     hardware_watchdog_usec: int | None = None
     """See ``NodeRow.hardware_watchdog_usec``. None leaves the value unchanged."""
+    is_virtual: bool | None = field(default=None, metadata={SINCE: 3})
+    """See ``NodeRow.is_virtual``. None leaves the value unchanged."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -560,6 +562,10 @@ class ResetFailed:
     units: tuple[UnitName, ...]
 
 
+SBD_DISK: Final = "sbd"
+SCSI_DISK: Final = "scsi"
+
+
 class Proof(StrEnum):
     """The kind of proof that a node's incarnation has ended (docs/safety.md, section 1)."""
 
@@ -573,7 +579,10 @@ class Proof(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fenced:
-    """Proof that an incarnation of a node has ended. Its grants are void, and it cannot register again."""
+    """Proof that an incarnation of a node has ended. Its grants are void, and it cannot register again.
+
+    If a grant or a lock outlives this proof (proofs.py), only the others end, and the node stays lost.
+    """
 
     TAG = 15
     LEVEL = 1
@@ -589,6 +598,8 @@ class Fenced:
     A proof by lease or by an administrator is refused if the node's state has been set again since. A node
     that has returned in between has a new lease.
     """
+    disk: str = field(default="", metadata={SINCE: 3})
+    """SBD_DISK or SCSI_DISK if the device is a disk, which only has the node reset itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

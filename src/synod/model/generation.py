@@ -73,6 +73,7 @@ def begin_generation(state: ClusterState, founder: NodeRow, index: int, *, runni
     else:
         own.address, own.address_serial = founder.address, founder.address_serial
         if own.boot != running:
+            own.newcomer = own.hardware
             _fence(state, own, Proof.LEASE, founder.name, index)  # its per-node units may still run
     state.applied = state.revision = index
 

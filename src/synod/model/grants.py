@@ -33,6 +33,7 @@ from synod.model.commands import (
     StopReason,
 )
 from synod.model.rows import Grant, NodeRow, Row, barred
+from synod.model.shared_storage import may_write_late
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.transaction import PROVIDERS_LEVEL, Transaction
 from synod.model.unit_recovery import went_with
@@ -154,6 +155,11 @@ def _was_heard(node: NodeRow, row: Row) -> bool:
     Otherwise the node's barrier may not have reached the other nodes.
     """
     return node.state is not NodeState.LOST and node.since < row.revision
+
+
+def outlives_lease(row: Row, node: NodeRow) -> bool:
+    """Whether the expiry of a node's lease is no proof for its instance of an exclusive unit."""
+    return may_write_late(row, node)
 
 
 def void(

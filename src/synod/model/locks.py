@@ -173,6 +173,11 @@ class LockTable:
         for name in sorted({claim.request.name for claim in self.claims_of(node).values()}):
             self._grant(name, nodes, index)
 
+    def end(self, claims: Iterable[Claim], nodes: Nodes, index: int) -> None:
+        """End some claims whose holders are proved to have ended."""
+        for claim in claims:
+            self._end(claim.node, (claim.request.id,), nodes, index)
+
     def _put(self, claim: Claim) -> None:
         self.queues.setdefault(claim.request.name, {})[claim.node, claim.request.id] = claim
         self._by_node.setdefault(claim.node, {})[claim.request.id] = claim

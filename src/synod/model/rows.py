@@ -52,6 +52,8 @@ RESUME_CONFIRMED_LEVEL: Final = 2
 """The feature level from which ``NodeRow.ignores_disk`` is recorded."""
 LEASED_SHUTDOWN_LEVEL: Final = 2
 """The feature level from which a node keeps its lease and its watchdog while it shuts down."""
+VIRTUAL_LEVEL: Final = 3
+"""The feature level from which ``NodeRow.is_virtual`` is recorded."""
 _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)
 
 
@@ -527,6 +529,8 @@ class NodeRow:
     """Whether this boot has confirmed a pause but not the resume, so that no disk can fence it."""
     number: int = field(default=0, metadata={SINCE: 2})
     """A positive number that no other member has had or will get; 0 below feature level 2."""
+    is_virtual: bool = field(default=False, metadata={SINCE: 3})
+    """Whether the node is a virtual machine, which can be paused (shared_storage.py)."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
     """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 
@@ -607,6 +611,8 @@ class NodeRow:
         self.lease_usec = max(self.lease_usec, command.lease_usec)
         if command.hardware_watchdog_usec is not None:
             self.hardware_watchdog_usec = max(command.hardware_watchdog_usec, 0)
+        if command.is_virtual is not None:
+            self.is_virtual = command.is_virtual
         if command.level is not None:
             self.level = command.level
 

@@ -109,6 +109,7 @@ from synod.model.node_checks import concerned_by
 from synod.model.node_events import NodeEvent
 from synod.model.ocf import OcfCommand, SetOcfAttribute
 from synod.model.ocf_rules import ResourceRules, attribute_change
+from synod.model.proofs import Reach, reach_of
 from synod.model.providers import Occasion, Providers
 from synod.model.rows import (
     LEASED_SHUTDOWN_LEVEL,
@@ -689,6 +690,8 @@ class ClusterState:
             return Change(
                 refusal=f"'{command.node}' is {state_word(row.state)} and was reachable in the meantime"
             )
+        if (reach := self.reach(row, command.proof, command.disk)).is_partial:
+            return self._end_part(row, reach, index)
         lost_at = row.since if command.proof is Proof.LEASE else None
         self._set_state(row, NodeState.FENCED, index)
         row.newcomer, row.is_going_off = None, command.proof is Proof.OPERATOR
@@ -699,8 +702,30 @@ class ClusterState:
         touched = dict.fromkeys([*units, *self._annotations.readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
 
-    def _void(self, node: NodeName, index: int, *, lost_at: int | None = None) -> list[UnitName]:
-        units = void(self.rows, node, self.specs, lost_at=lost_at)
+    def reach(self, node: NodeRow, proof: Proof, disk: str = "") -> Reach:
+        """Return what a proof about a node would end, and what would outlive it."""
+        return reach_of(self.rows, self.applications.locks, node, proof, disk)
+
+    def _end_part(self, node: NodeRow, reach: Reach, index: int) -> Change:
+        """End what a proof reaches. The node is not fenced, so it may return with all that it has kept."""
+        lost = SetNode(node=node.name, state=NodeState.LOST)
+        changed = () if node.state is NodeState.LOST else self._change_node(node, lost, index).units
+        self.applications.locks.end(reach.ended_locks, self.nodes, index)
+        rows = {unit: self.rows[unit] for unit in reach.ended}
+        granted = [unit for unit, row in rows.items() if row.grant_on(node.name) is not None]
+        self.applications.inhibitors.begin_delay(node.name, granted, self.nodes, index)
+        units = self._void(node.name, index, lost_at=node.since, among=rows)
+        return Change(units=tuple(dict.fromkeys((*changed, *units))), nodes=(node.name,))
+
+    def _void(
+        self,
+        node: NodeName,
+        index: int,
+        *,
+        lost_at: int | None = None,
+        among: dict[UnitName, Row] | None = None,
+    ) -> list[UnitName]:
+        units = void(self.rows if among is None else among, node, self.specs, lost_at=lost_at)
         rows = [self.rows[unit] for unit in units]
         return units + [name for row in rows for name in self._start_providers(row, Occasion.LOSS, index)]
 

@@ -21,7 +21,7 @@ from synod.model.encoding import decode_command
 from synod.model.placement import Share
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.unit_state import DOWN_STATES, hold_of
+from synod.model.unit_state import DOWN_STATES, hold_of, may_have_disk
 from synod.sim.clock import Clock
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import UnitFile, gates_of
@@ -46,6 +46,12 @@ def is_active(machine: Machine, unit: UnitName) -> bool:
 def is_down(machine: Machine, unit: UnitName) -> bool:
     """Whether a unit is inactive or failed on a machine, even if it has leftover processes."""
     return machine.services.show(unit).active in DOWN_STATES
+
+
+def may_outlast_lease(machine: Machine, unit: UnitName) -> bool:
+    """Whether a pause excuses a second copy of a unit. It never does for data (docs/safety.md, 3.5)."""
+    is_recent = 0 < machine.paused_until > machine.clock.now - NEWS_USEC
+    return is_recent and not may_have_disk(unit)
 
 
 def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:
@@ -92,6 +98,7 @@ class CopiesChecker(Checker):
             for name, other in self._machines.items()
             if other.is_on and not other.is_forged and other.services.is_populated(unit)
         ]
+        copies = [name for name in copies if not may_outlast_lease(self._machines[name], unit)]
         # With MoveMode=start-first, each instance may run on two nodes while it moves.
         if len(copies) > spec.instances * (2 if spec.starts_first else 1):
             raise ViolationError(f"I1 copies: {unit} runs on {', '.join(copies)}, allowed {spec.instances}")

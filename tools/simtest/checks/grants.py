@@ -9,7 +9,7 @@ Desired states (docs/safety.md, section 6): every stop was requested by a user, 
 newer request.
 """
 
-from simtest.checks.base import Checker, LogChecker, Machines
+from simtest.checks.base import Checker, LogChecker, Machines, may_outlast_lease
 from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.fencing.lease import LeaseTiming
@@ -175,6 +175,7 @@ class GrantChecker(Checker):
         # annotation, or for instances started under an annotation that the log does not have yet.
         excused = [name for name in running if name in row.found or not self._is_known(name, row)]
         excused += [name for name in running if (name, unit) in self._late]
+        excused += [name for name in running if may_outlast_lease(self._machines[name], unit)]
         stray = [name for name in running if name not in granted and name not in excused]
         if stray:
             raise ViolationError(f"I2 grant: {unit} runs on {', '.join(stray)}, granted to {granted}")

@@ -21,7 +21,7 @@ from synod.base.errors import NoAgentError, NotConfiguredError, StorageError, Sy
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER
+from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER, SWITCH_POWER
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.fence.core.results import Action, Outcome
 from synod.fence.reports import LevelInfo
@@ -29,7 +29,7 @@ from synod.fenced.protocol import ask, boottime
 from synod.host.journal import Journal, Priority
 from synod.host.paths import Paths
 from synod.loop.tasks import spawn
-from synod.model.commands import FENCE_TIMEOUT_USEC
+from synod.model.commands import FENCE_TIMEOUT_USEC, SBD_DISK
 from synod.net.files import map_of, read_json, write_file
 
 CHECK_SEC: Final = 300.0
@@ -278,13 +278,23 @@ class Fencer:
     async def _fence(self, order: int, target: NodeName, boot: str, action: str, expires_at: float) -> None:
         # An order may come before the first poll, because the log has the report of the previous agent.
         seconds = _timeout(self._usable(target)) / USEC_PER_SEC or UNKNOWN_DEVICE_SEC
+        passed, levels = self._passed.get(target, []), self._levels.get(target, [])
+        if action == SWITCH_POWER:
+            action = Action.FENCE
+            passed = [one for level in self._usable(target) if not level.disk for one in level.digests]
+            if not passed:
+                del self._withdrawals[order]
+                self._feed(
+                    FenceReported(order=order, is_confirmed=False, text="no device switches its power")
+                )
+                return
         params = {
             "node": target,
             "boot": boot,
             "action": action,
             "expires_at": expires_at,
             "is_quick": action == QUERY_DEVICE,
-            "passed": self._passed.get(target, []),
+            "passed": passed,
             "members": [self._me, *sorted({target, *self._members, *self._passed})],
         }
         try:
@@ -297,9 +307,12 @@ class Fencer:
                 withdrawn=self._withdrawals[order],
             )
             outcome, text, silence_usec = record["outcome"], record["text"], record.get("silence_usec", 0)
+            used = (level.disk for level in levels if list(level.devices) == list(record.get("devices", ())))
+            disk = next(used, SBD_DISK) if silence_usec else ""
         except SynodError as error:
             is_known = error.is_definite and action != QUERY_DEVICE  # only a device can answer that query
             outcome, text, silence_usec = Outcome.FAILED if is_known else Outcome.UNKNOWN, str(error), 0
+            disk = ""
         del self._withdrawals[order]
         self._feed(
             FenceReported(
@@ -307,6 +320,7 @@ class Fencer:
                 is_confirmed=outcome == Outcome.CONFIRMED,
                 is_unknown=outcome == Outcome.UNKNOWN,
                 silence_usec=silence_usec,
+                disk=disk,
                 text=text,
             )
         )

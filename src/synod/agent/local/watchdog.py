@@ -5,11 +5,13 @@ The evidence for the process is its heartbeat, not the state of its unit: PID 1 
 process that is frozen or traced as active.
 """
 
+import asyncio
 from collections.abc import Callable
 from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.protocol.events import Event, HardwareWatchdogRead, WatchdogChecked
+from synod.engine.protocol.events import Event, HardwareRead, WatchdogChecked
+from synod.host.virtualization import virtualization
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 
 HEARTBEAT_AGE_USEC_MAX: Final = Usec(USEC_PER_SEC)
@@ -19,7 +21,7 @@ MISSES_MAX: Final = 3
 
 A single check is not enough: after a pause of the machine, the agent may run before the watchdog does.
 """
-HARDWARE_USEC: Final = Usec(2 * USEC_PER_SEC)
+HARDWARE_SEC: Final = 2
 """The interval between two reads of sysfs, which does not signal a change."""
 
 
@@ -42,21 +44,12 @@ class WatchdogMonitor:
             self._feed(WatchdogChecked(is_running=is_running))
 
 
-class HardwareMonitor:
-    """Feeds HardwareWatchdogRead at the first check, and whenever the timeout changes."""
-
-    def __init__(self, hardware: HardwareWatchdog, feed: Callable[[Event], None]) -> None:
-        self._hardware = hardware
-        self._feed = feed
-        self._due_at = Usec(0)
-        self._timeout: Usec | None = None
-
-    def check(self, now: Usec) -> None:
-        """Read the timeout if that is due."""
-        if now < self._due_at:
-            return
-        self._due_at = Usec(now + HARDWARE_USEC)
-        _, timeout = self._hardware.read()
-        if timeout != self._timeout:
-            self._timeout = timeout
-            self._feed(HardwareWatchdogRead(timeout_usec=timeout))
+async def watch_hardware(hardware: HardwareWatchdog, feed: Callable[[Event], None]) -> None:
+    """Feed HardwareRead now, and whenever the timeout of the hardware watchdog changes."""
+    is_virtual, last = bool(await asyncio.to_thread(virtualization)), None
+    while True:
+        _, timeout = hardware.read()
+        if timeout != last:
+            last = timeout
+            feed(HardwareRead(timeout_usec=timeout, is_virtual=is_virtual))
+        await asyncio.sleep(HARDWARE_SEC)

@@ -15,7 +15,7 @@ from synod.agent.local.fencer import Fencer
 from synod.agent.local.installer import Installer, failures
 from synod.agent.local.unfencing import UnfencingMonitor, disk_warning
 from synod.agent.local.unit_monitor import UnitMonitor
-from synod.agent.local.watchdog import HardwareMonitor, WatchdogMonitor
+from synod.agent.local.watchdog import WatchdogMonitor, watch_hardware
 from synod.agent.member.calls import Calls
 from synod.agent.member.certificate import CertificateRenewal
 from synod.agent.member.discovery import Discovery
@@ -218,6 +218,7 @@ class RunningMember:
         work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
         self._tasks += [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
         self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
+        self._tasks.append(spawn(watch_hardware(self.hardware_watchdog, self.feed)))
         self._tasks.append(spawn(InstanceReporter(self.node.view, self._unit_monitor, self.ask).run()))
         self._tasks += [spawn(self.keys.run(gossip.publish)), spawn(self._prober.run())]
 
@@ -395,14 +396,12 @@ class RunningMember:
     async def _keep_files(self) -> None:
         """Undo other processes' changes to the gate files. A unit that started through them is rogue.
 
-        Also check that the watchdog's process runs, and read the hardware watchdog's timeout.
+        Also check that the watchdog's process runs.
         """
         trouble, watchdog = "", WatchdogMonitor(self._watchdog, self.feed)
-        hardware = HardwareMonitor(self.hardware_watchdog, self.feed)
         unfencing = UnfencingMonitor(Paths(), self.node.view, self.node.lease, self.feed)
         while True:
             unfencing.check(now())
-            hardware.check(now())
             watchdog.check(now())
             await self._files_timer.take()
             try:

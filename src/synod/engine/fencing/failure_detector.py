@@ -441,7 +441,8 @@ class FailureDetector:
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
         end = self._lease.proved_at(row)
-        if row.ends_with_lease and end is not None and end <= self._view.now:
+        has_expired = row.ends_with_lease and end is not None and end <= self._view.now
+        if has_expired and not self._view.state.reach(row, Proof.LEASE).is_futile:
             reason = "its lease has expired, so it has stopped its exclusive units or was reset"
             if row.newcomer is not None:
                 reason = "it has booted again, and the lease of its previous boot has expired"

@@ -21,9 +21,9 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.fence_need import fencers_of, is_back, is_device_needed
+from synod.engine.fencing.fence_need import awaits_power_off, fencers_of, is_back, is_device_needed
 from synod.engine.fencing.silence import Silences
-from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER, Fence, WithdrawFence
+from synod.engine.protocol.effects import QUERY_DEVICE, QUERY_POWER, SWITCH_POWER, Fence, WithdrawFence
 from synod.engine.protocol.events import FenceReported
 from synod.engine.protocol.messages import FenceDone, FenceOrder
 from synod.model.commands import AlarmKind, Fenced, NodeState, Proof
@@ -204,7 +204,7 @@ class Fencing:
             attempt.problem = ""
         fencers = [attempt.answer.fencer] if attempt.answer else fencers_of(view.state, name)
         fencers = list(filter(self._reaches, fencers))
-        if is_due and not fencers and not row.ends_with_lease and row.state is not NodeState.FENCED:
+        if is_due and not fencers and row.state is not NodeState.FENCED and not self._ends_with_lease(row):
             self._report_lack(name, attempt)
         waits = [(attempt.retry_at.get(one, 0), one != view.me, one) for one in fencers]
         ready = [wait for wait in waits if wait[0] <= view.now and wait[2] not in attempt.queries]
@@ -213,11 +213,19 @@ class Fencing:
             attempt.asked_since = view.now if attempt.asked_since is None else attempt.asked_since
             self._send(attempt, row, min(ready)[2], QUERY_DEVICE)
 
+    def _ends_with_lease(self, row: NodeRow) -> bool:
+        """Whether the expiry of its lease frees all that waits for a node."""
+        return row.ends_with_lease and not awaits_power_off(self._view.state, row)
+
     def switch_off(self, row: NodeRow) -> None:
-        """Have the device that has answered switch a node off, unless a request is open."""
+        """Have the device that has answered switch a node off, unless a request is open.
+
+        A node that is still lost after a confirmation has something that outlives the proof of a disk.
+        """
         attempt = self._idle_attempt(row.name)
         if attempt is not None and attempt.answer is not None:
-            self._send(attempt, row, attempt.answer.fencer)
+            needs_power = row.is_virtual and row.state is NodeState.LOST and self.is_proved_off(row.name)
+            self._send(attempt, row, attempt.answer.fencer, SWITCH_POWER if needs_power else "")
 
     def end_attempt(self, name: NodeName) -> None:
         """Forget the answers about a node. A confirmation of an open request is still proposed."""
@@ -266,7 +274,8 @@ class Fencing:
         if any(row.is_present or row.state is NodeState.FENCED for row in connected):
             return
         lack = "no reachable node has a fence device for it" if owners else "it has no fence device"
-        self._alarm(name, attempt, f"{lack}, and its watchdog is not armed")
+        is_leased = view.state.nodes[name].ends_with_lease
+        self._alarm(name, attempt, lack if is_leased else f"{lack}, and its watchdog is not armed")
 
     def open_order(self, name: NodeName) -> OpenOrder | None:
         """Return the request that switches a node, if its result is still expected."""
@@ -331,7 +340,7 @@ class Fencing:
         row = self._view.state.nodes.get(name)
         if row is not None and row.state is NodeState.FENCED:
             return  # by its lease, so its units do not wait for the device
-        if row is None or not row.has_watchdog or row.state is not NodeState.LOST:
+        if row is None or row.state is not NodeState.LOST or not self._ends_with_lease(row):
             self._alarm(name, attempt, text)  # otherwise the expiry of the lease will be the proof
 
     def _alarm(self, name: NodeName, attempt: _Attempt, text: str) -> None:
@@ -339,7 +348,11 @@ class Fencing:
         if attempt.alarmed == text:
             return
         attempt.alarmed = text
-        message = f"'{name}' cannot be fenced: {text}. {hint(name)}"
+        row = self._view.state.nodes.get(name)
+        why = awaits_power_off(self._view.state, row) if row is not None and row.ends_with_lease else ""
+        message = (
+            f"'{name}' cannot be fenced: {text}. {why and f'Its lease is no proof: {why}. '}{hint(name)}"
+        )
         kind = AlarmKind.FENCING_FAILED
         alarm(self._view, self._proposals, MessageId.FENCING_FAILED, message, kind=kind, node=name)
 
@@ -383,7 +396,7 @@ class Fencing:
         name = message.target
         row, attempt = self._view.state.nodes.get(name), self._attempts.get(name, _Attempt())
         if message.is_confirmed and row is not None and row.boot == message.boot:
-            self.proved_by_device(row, message.text)
+            self.proved_by_device(row, message)
         self._note_late_result(message)
         if (poll := self._polls.get(name)) and poll.order and poll.order.number == message.order:
             poll.next_at = Usec(self._view.now + RETRY_USEC)
@@ -421,17 +434,24 @@ class Fencing:
         elif attempt.answer.fencer == fencer:
             attempt.answer = replace(attempt.answer, is_off=message.is_confirmed)
 
-    def proved_by_device(self, row: NodeRow, text: str) -> None:
-        """Propose a device's confirmation as the proof. ``text`` is the device's result."""
-        self.proved(row.name, row, Proof.DEVICE, f"a fence device confirmed it ({text})")
+    def proved_by_device(self, row: NodeRow, result: FenceDone) -> None:
+        """Propose a device's confirmation as the proof."""
+        disk = result.disk if row.is_virtual else ""
+        self.proved(row.name, row, Proof.DEVICE, f"a fence device confirmed it ({result.text})", disk)
 
-    def proved(self, name: NodeName, row: NodeRow, proof: Proof, text: str) -> None:
+    def proved(self, name: NodeName, row: NodeRow, proof: Proof, text: str, disk: str = "") -> None:
         """Propose the entry which records that a node's incarnation runs nothing any more."""
         if name in self._proposed:
             return
         self._proposed[name] = None
-        self._view.outbox.report(MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' is fenced: {text}.")
-        fenced = Fenced(node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since)
+        if self._view.state.reach(row, proof, disk).is_partial:
+            message = f"'{name}' loses the units for which this is a proof: {text}."
+            self._view.outbox.report(MessageId.NODE_LOST, PRIORITY_NOTICE, message)
+        else:
+            self._view.outbox.report(MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' is fenced: {text}.")
+        fenced = Fenced(
+            node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since, disk=disk
+        )
         self._proposals.put(fenced, lambda _: self._proposed.pop(name, None))
 
     def is_proposed(self, name: NodeName) -> bool:
@@ -510,6 +530,7 @@ class Fencing:
             text=result.text,
             is_unknown=result.is_unknown,
             silence_usec=result.silence_usec,
+            disk=result.disk,
         )
         if peer == self._view.me:
             self.receive_result(peer, done)

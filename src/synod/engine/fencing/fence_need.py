@@ -7,9 +7,10 @@ The node that decides (switch_off.py) and the node that runs the device (fence.p
 from synod.base.ids import NodeName
 from synod.engine.context.view import NodeView
 from synod.model.attributes import FENCE_LOST, value_of
-from synod.model.commands import NodeState
+from synod.model.commands import NodeState, Proof
 from synod.model.node_checks import needs_check
 from synod.model.rows import NodeRow, Row
+from synod.model.shared_storage import may_write_late, storage_of
 from synod.model.state import ClusterState
 from synod.model.tickets import rows_of
 from synod.model.transaction import is_meant_to_run
@@ -46,6 +47,19 @@ def is_device_needed(view: NodeView, row: NodeRow) -> bool:
         if is_absent and fencers_of(state, name):
             return True
     return blocks_a_start(view, name)
+
+
+def awaits_power_off(state: ClusterState, row: NodeRow) -> str:
+    """Return why something would wait for a node after the expiry of its lease, as a clause; else ""."""
+    reach, paused = state.reach(row, Proof.LEASE), "it may be a paused virtual machine"
+    for kept in (state.rows[unit] for unit in reach.kept):
+        if _only_waits_for(state, kept, row.name):
+            continue
+        if may_write_late(kept, row):
+            return f"{paused}, and {kept.unit} writes to {storage_of(kept, row.name)}"
+        return f"{kept.unit} runs without a lease"
+    locks = (claim.request.name for claim in reach.kept_locks)
+    return next((f"{paused}, and its kernel has the lock {name}" for name in locks), "")
 
 
 def blocks_a_start(view: NodeView, name: NodeName) -> bool:

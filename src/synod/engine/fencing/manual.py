@@ -19,15 +19,15 @@ from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.rights import Right, denial
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.fence import Fencing, OpenOrder, request_timeout
-from synod.engine.fencing.fence_need import fencers_of
+from synod.engine.fencing.fence import Fencing, OpenOrder, hint, request_timeout
+from synod.engine.fencing.fence_need import awaits_power_off, fencers_of
 from synod.engine.protocol.effects import Reply, ShowStatus
 from synod.engine.protocol.messages import FenceDone, ManualFence, ManualFenceDone
 from synod.engine.protocol.requests import FENCE_ACTIONS, FenceNode
 from synod.log.protocol.interface import LogCore
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import Change, NodeState, NoOp
+from synod.model.commands import Change, NodeState, NoOp, Proof
 
 LEADER_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The longest wait for a leader, and for each commit; long enough for several elections."""
@@ -293,10 +293,13 @@ class ManualFencing:
         text = f"'{operation.target}' was proved to be off at {when}, from '{fencer}': {done.text}"
         if row is None or row.boot != operation.boot or row.is_proved_off or row.state is NodeState.LEFT:
             self._end(operation, ExitStatus.SUCCESS, text)
+        elif done.disk and view.state.reach(row, Proof.DEVICE, done.disk).is_futile:
+            text = f"'{row.name}' is fenced by a disk only, but {awaits_power_off(view.state, row)}"
+            self._end(operation, ExitStatus.OUTCOME_UNKNOWN, f"{text}. {hint(row.name)}")
         elif at + LEADER_USEC <= view.now:
             self._end(operation, ExitStatus.SUCCESS, f"{text}; the log has not recorded this proof yet")
         elif view.is_leading:  # a pending proof by lease may have kept this proof from being proposed
-            self._fencing.proved_by_device(row, done.text)
+            self._fencing.proved_by_device(row, done)
 
     def _fail(self, operation: _Operation, note: str) -> None:
         status, text = ExitStatus.FENCING_FAILED, f"fencing '{operation.target}' has failed"

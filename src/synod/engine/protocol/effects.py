@@ -318,6 +318,8 @@ class WriteIncarnation:
     boot: str
 
 
+SWITCH_POWER: Final = "power"
+"""The action of a Fence that follows Action=, as the default does, but uses no disk."""
 QUERY_POWER: Final = "status"
 """The action of a Fence that switches nothing, and is confirmed only if the node is off already."""
 QUERY_DEVICE: Final = "monitor"

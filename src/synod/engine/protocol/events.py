@@ -334,10 +334,12 @@ class ManagerChecked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HardwareWatchdogRead:
-    """The timeout of the hardware watchdog, or 0 if none is in use; sent at startup and after a change."""
+class HardwareRead:
+    """What others must know of this machine to judge its lease; sent at startup and after a change."""
 
     timeout_usec: Usec
+    """The timeout of the hardware watchdog, or 0 if none is in use."""
+    is_virtual: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -358,6 +360,8 @@ class FenceReported:
     """Whether a device has given no result, as after a timeout, and so may have acted."""
     silence_usec: int = 0
     """Unless 0, a confirmation is a proof only after such a silence of the node (fencing/silence.py)."""
+    disk: str = ""
+    """As in the command Fenced."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -471,7 +475,7 @@ Event = (
     | GateQueued
     | JobDropped
     | WatchdogChecked
-    | HardwareWatchdogRead
+    | HardwareRead
     | ManagerChecked
     | JobsListed
     | StopPropagated

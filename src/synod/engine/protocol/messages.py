@@ -9,10 +9,11 @@ A field ``boot`` holds an incarnation of a node. The fields ``barrier``, ``order
 number that the sender of a request chooses, and that the reply repeats.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
+from synod.base.codec import SINCE
 from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.engine.protocol.claims import Claim
@@ -183,6 +184,8 @@ class FenceDone:
     """Whether a device has given no result, as after a timeout, and so may have acted."""
     silence_usec: int = 0
     """As in the event FenceReported."""
+    disk: str = field(default="", metadata={SINCE: 3})
+    """As in the command Fenced."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -22,7 +22,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
-from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.events import DevicesLoaded, HardwareRead
 from synod.engine.units.late import LateInstances
 from synod.engine.units.per_node import PerNodeController
 from synod.model.adoption import UNHEARD, adopted_digest, checksum
@@ -38,7 +38,7 @@ from synod.model.commands import (
     SpecReport,
 )
 from synod.model.encoding import encode_command
-from synod.model.rows import NodeRow, Row
+from synod.model.rows import VIRTUAL_LEVEL, NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import PIECE_UNITS, first_piece
 from synod.model.state import Change
@@ -69,8 +69,7 @@ class Reporter:
         self._lease = lease
         self._devices: ReportDevices | None = None
         """Nodes that this node can fence; None until its devices have been queried."""
-        self._hardware_watchdog: Usec | None = None
-        """The timeout of the hardware watchdog; None until the host has read it."""
+        self._hardware: HardwareRead | None = None
         self._is_registering = False
         self._is_reporting = False
         self._compared: Mapping[UnitName, UnitSpec] | None = None
@@ -112,9 +111,9 @@ class Reporter:
             delays=loaded.delays,
         )
 
-    def set_hardware_watchdog(self, timeout: Usec) -> None:
-        """Record the timeout of this machine's hardware watchdog, or 0 if none is in use."""
-        self._hardware_watchdog = timeout
+    def set_hardware(self, hardware: HardwareRead) -> None:
+        """Record what the host has read about this machine."""
+        self._hardware = hardware
 
     def end_replay(self) -> None:
         """Let this agent act on the state: its registration is applied, or it is alone (two_node.py)."""
@@ -164,10 +163,20 @@ class Reporter:
         """
         view = self._view
         has_watchdog = not view.may_withdraw_watchdog and view.is_watchdog_running is not False
-        has_new_timeout = self._hardware_watchdog not in (None, row.hardware_watchdog_usec)
-        has_changed = row.has_watchdog != has_watchdog or has_new_timeout
+        has_new_timeout = (
+            self._hardware is not None and self._hardware.timeout_usec != row.hardware_watchdog_usec
+        )
+        has_changed = (
+            row.has_watchdog != has_watchdog or has_new_timeout or self._virtual_news(row) is not None
+        )
         if has_changed and (view.may_announce_watchdog or not has_watchdog) and not view.ends_with_lease:
             self._register(has_watchdog=has_watchdog)
+
+    def _virtual_news(self, row: NodeRow) -> bool | None:
+        """Return whether this is a virtual machine, or None if the log knows that or cannot record it."""
+        if self._hardware is None or self._view.state.level < VIRTUAL_LEVEL:
+            return None
+        return None if self._hardware.is_virtual == row.is_virtual else self._hardware.is_virtual
 
     def _register(self, *, has_watchdog: bool | None = None) -> None:
         view = self._view
@@ -195,7 +204,8 @@ class Reporter:
             origin=view.origin,
             level=view.level,
             is_shutdown=view.is_shutting_down,
-            hardware_watchdog_usec=self._hardware_watchdog,
+            hardware_watchdog_usec=None if self._hardware is None else self._hardware.timeout_usec,
+            is_virtual=self._virtual_news(row),
         )
         self._proposals.put(command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)
 

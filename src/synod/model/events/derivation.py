@@ -98,7 +98,7 @@ def _end_events(old: _Node, new: _Node, command: Command) -> Iterator[Event]:
     """Report the end of an incarnation. A node without grants may boot again before anybody fences it."""
     has_crashed = new.boot not in ("", old.boot) and old.state is not NodeState.LEAVING
     was_alive = bool(old.boot) and old.state not in (NodeState.FENCED, NodeState.LEFT)
-    if was_alive and (has_crashed or isinstance(command, Fenced)):
+    if was_alive and (has_crashed or new.state is NodeState.FENCED):
         if old.state is not NodeState.LOST:
             yield _departure(old.name, NodeState.LOST)
         proof = command.proof.value if isinstance(command, Fenced) else _REBOOT

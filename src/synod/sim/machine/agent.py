@@ -77,7 +77,7 @@ class Machine(Protocol):
     services: ServiceManager
     watchdog: Watchdog
     ticket_watchdog: Watchdog
-    hardware_watchdog_usec: Usec
+    hardware_read: events.HardwareRead
     files: UnitFiles
     locks: LockClients
     disks: dict[UnitName, events.DiskSeen]
@@ -187,7 +187,7 @@ class Agent:
         timeout = Usec(max(self.machine.fence_timeout_usec, self.machine.fence_usec))
         targets, delays = tuple(self.machine.devices), tuple(self.machine.fence_delays.items())
         self.step(events.DevicesLoaded(targets=targets, timeout_usec=timeout, delays=delays))
-        self.step(events.HardwareWatchdogRead(timeout_usec=self.machine.hardware_watchdog_usec))
+        self.step(self.machine.hardware_read)
         self.step(events.WatchdogChecked(is_running=self.machine.watchdog.is_running))
         self.step(events.Tick())
         self._gossip(gossip.Tick())

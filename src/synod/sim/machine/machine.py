@@ -163,8 +163,9 @@ class Machine:
             unit=unit, service=unit.removesuffix("timer") + "service"
         )
         """By default a timer never elapses."""
-        self.hardware_watchdog_usec = Usec(0)
-        """The timeout of the hardware watchdog that PID 1 pings, or 0."""
+        self.hardware_read = events.HardwareRead(timeout_usec=Usec(0))
+        self.paused_until = 0
+        """For a virtual machine: the end of its last pause."""
         self.watchdog = self._new_watchdog()
         self.ticket_watchdog = self._new_watchdog()
         """The second deadline of the same process."""
@@ -621,21 +622,33 @@ class Machine:
 
     def set_hardware_watchdog(self, timeout: int) -> None:
         """Change RuntimeWatchdogSec=, in microseconds. The agent notices that immediately."""
-        self.hardware_watchdog_usec = Usec(timeout)
-        self._feed(events.HardwareWatchdogRead(timeout_usec=Usec(timeout)))
+        self.hardware_read = replace(self.hardware_read, timeout_usec=Usec(timeout))
+        self._feed(self.hardware_read)
 
-    def hang_kernel(self, span: int) -> None:
+    def set_virtual(self) -> None:
+        """Make this a virtual machine."""
+        self.hardware_read = replace(self.hardware_read, is_virtual=True)
+        self._feed(self.hardware_read)
+
+    @property
+    def hardware_watchdog_usec(self) -> Usec:
+        """The timeout of the hardware watchdog that PID 1 pings, or 0."""
+        return self.hardware_read.timeout_usec
+
+    def hang_kernel(self, span: int, *, is_pause: bool = False) -> None:
         """Run neither the agent nor the watchdog's process for ``span`` microseconds.
 
         The units keep their processes, and jobs that have begun still end. A hardware watchdog resets the
-        machine as late as a real device may: at the second expiry of its timer.
+        machine as late as a real device may: at the second expiry of its timer. The pause of a guest
+        stops that device too.
         """
         agent, watchdog = self.agent, self.watchdog
         if agent is None or agent.is_frozen or not watchdog.is_running:
             return
         agent.freeze()
         self._set_watchdog_process(is_running=False)
-        lasts = min(span, 2 * self.hardware_watchdog_usec or span)
+        lasts = span if is_pause else min(span, 2 * self.hardware_watchdog_usec or span)
+        self.paused_until = self.clock.now + span if is_pause else self.paused_until
 
         def end() -> None:
             if self.watchdog is not watchdog or not self.is_on:

@@ -15,6 +15,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, format_span
 from synod.engine.fencing.lease import LeaseTiming, hardware_wait
 from synod.engine.fencing.two_node import head_start
 from synod.engine.node import Node
+from synod.engine.protocol.events import HardwareRead
 from synod.log.protocol.entries import Durable, HardState
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot
@@ -144,7 +145,9 @@ class Simulation:
         node, rows = model.state.nodes[name], model.state.rows.values()
         machine.is_member, machine.members = True, dict(self.world.network.roles)
         machine.leases = (node.lease_usec,)
-        machine.hardware_watchdog_usec = Usec(node.hardware_watchdog_usec)
+        machine.hardware_read = HardwareRead(
+            timeout_usec=Usec(node.hardware_watchdog_usec), is_virtual=node.is_virtual
+        )
         machine.devices, machine.fence_usec = dict.fromkeys(node.fences, "works"), model.fence_usec
         machine.fence_delays, machine.fence_timeout_usec = dict(node.fence_delays), node.fence_timeout_usec
         machine.has_power = lambda target: self.world[target].is_on

@@ -1,0 +1,34 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What a node could still write to shared storage after a takeover (docs/safety.md, 3.5).
+
+A lease and a watchdog count on the node's clock. A virtual machine can be paused for any time, and then
+completes the writes that it had begun, even if it is reset a moment later. So on such a node, a proof that
+rests on the clock ends only what cannot reach the data of a successor.
+"""
+
+from synod.base.ids import NodeName
+from synod.model.data import shared_path
+from synod.model.disk_rules import is_reserved
+from synod.model.locks import Claim
+from synod.model.rows import NodeRow, Row
+from synod.model.unit_state import may_have_disk
+
+
+def storage_of(row: Row, node: NodeName) -> str:
+    """Name the shared storage that a unit's instance writes to, and that would not reject it; else ""."""
+    disk = row.disks.get(node)
+    is_replica = disk is not None and disk.name.startswith("drbd")
+    if shared_path(row) or not may_have_disk(row.unit) or is_reserved(row, node) or is_replica:
+        return shared_path(row)
+    return disk.path if disk is not None and disk.path else "its file system"
+
+
+def may_write_late(row: Row, node: NodeRow, *, are_disks_fenced: bool = False) -> bool:
+    """Whether a unit's instance could damage its successor's data after a pause of its node."""
+    storage = storage_of(row, node.name) if node.is_virtual else ""
+    return bool(storage) and not (are_disks_fenced and storage.startswith("/dev/"))
+
+
+def guards_late_writes(claim: Claim, node: NodeRow, *, are_disks_fenced: bool = False) -> bool:
+    """Whether a lock must outlast a pause of its node. The kernel holds a bound lock for a GFS2."""
+    return node.is_virtual and claim.is_enforced and bool(claim.request.path) and not are_disks_fenced

@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""On a virtual machine, a lease is proof for processes but not for data (docs/safety.md, 3.5).
+
+The world's checkers fail if a mount is ever in use on a node without its grant.
+"""
+
+import pytest
+
+from simtest.world import CheckedWorld
+from synod.base.ids import NodeName
+from synod.engine.protocol.effects import QUERY_DEVICE, SWITCH_POWER
+from synod.engine.protocol.events import DevicesLoaded, FenceReported
+from synod.engine.protocol.requests import ConfirmOff
+from synod.model.commands import SBD_DISK, NodeState
+from synod.model.locks import LockRequest
+from synod.model.snapshot import decode_state, encode_state
+from synod.sim.machine.agent import Agent
+from tests.scenarios.helpers import (
+    SEC,
+    becomes,
+    cluster,
+    row,
+    spec,
+    state,
+    state_of,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
+
+B = NodeName("b")
+MOUNT = "data.mount"
+
+
+def guests(*, is_virtual: bool = True) -> CheckedWorld:
+    """Return a cluster in which b runs a mount, a database on it, and a web server without data."""
+    world = cluster(
+        spec(MOUNT, prefer="b:10"),
+        spec("db", requires=MOUNT, after=MOUNT, colocate_with=MOUNT),
+        spec("web", prefer="b:10"),
+    )
+    for machine in world.machines.values() if is_virtual else ():
+        machine.set_virtual()
+    for unit in "db", "web":
+        assert systemctl(world, "a", "start", unit).status == 0
+    world.run(3 * SEC)
+    assert [where(world, unit) for unit in (MOUNT, "db", "web")] == ["b"] * 3
+    return world
+
+
+def give_devices(world: CheckedWorld, behaviour: str) -> None:
+    for name in "ac":
+        world[name].devices[B] = behaviour
+        world[name].agent.step(DevicesLoaded(targets=(B,)))
+    world.run(SEC)
+
+
+def others_have(world: CheckedWorld, unit: str) -> bool:
+    return any(world[name].services.is_in_use(u(unit)) for name in "ac")
+
+
+@pytest.mark.parametrize("device", ["", "fails", "hangs"])
+def test_the_data_waits_for_a_paused_guest_and_the_rest_fails_over(device: str) -> None:
+    world = guests()
+    if device:
+        give_devices(world, device)
+    world["b"].hang_kernel(90 * SEC, is_pause=True)
+    becomes(world, lambda: others_have(world, "web"), "web has moved", 10 * SEC)
+    world.run(75 * SEC)
+    assert not others_have(world, MOUNT)
+    assert not others_have(world, "db")
+    assert state_of(world, "b") is NodeState.LOST
+    (alarm,) = (one.text for _, one in state(world).alarms)
+    assert "data.mount" in alarm
+    assert "synodctl confirm-off b" in alarm
+    assert decode_state(encode_state(state(world))).nodes[B].is_virtual
+
+    world.run(45 * SEC)
+    assert (state_of(world, "b"), len(where(world, "db"))) == (NodeState.ONLINE, 1)
+    assert not state(world).alarms
+
+
+def test_a_guest_that_is_cut_off_returns_as_the_same_incarnation() -> None:
+    world = guests()
+    boot = world["b"].boot
+    world.network.isolate(lambda name: name == B, tuple(world.machines))
+    world.run(30 * SEC)
+    assert (others_have(world, "web"), others_have(world, MOUNT)) == (True, False)
+    world.network.heal_all()
+    becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
+    assert (state(world).nodes[B].boot, len(where(world, "web"))) == (boot, 1)
+
+
+def test_a_physical_machine_fails_over_by_its_lease() -> None:
+    world = guests(is_virtual=False)
+    world["b"].power_cut()
+    becomes(world, lambda: others_have(world, "db"), "db has moved", 10 * SEC)
+
+
+@pytest.mark.parametrize("proof", ["device", "confirm-off", "boot"])
+def test_a_real_proof_frees_the_data(proof: str) -> None:
+    world = guests()
+    world["b"].power_cut()
+    world.run(30 * SEC)
+    assert where(world, "db") == ""
+    if proof == "device":
+        give_devices(world, "works")
+    elif proof == "boot":
+        world["b"].power_on()
+    else:
+        assert synodctl(world, "a", ConfirmOff(node=B)).status == 0
+    becomes(world, lambda: where(world, "db") != "", "db runs", 10 * SEC)
+
+
+@pytest.mark.parametrize("has_switch", [False, True])
+def test_sbd_is_no_proof_for_the_data(monkeypatch: pytest.MonkeyPatch, *, has_switch: bool) -> None:
+    actions, switch = [], Agent._fence
+
+    def fence(agent: Agent, order: int, target: NodeName, action: str) -> None:
+        actions.append(action)
+        if action == QUERY_DEVICE or (action == SWITCH_POWER and has_switch):
+            return switch(agent, order, target, action)
+        done = FenceReported(order=order, is_confirmed=not action, text="", silence_usec=SEC, disk=SBD_DISK)
+        return world.clock.after(SEC, lambda: agent.step(done))
+
+    world = guests()
+    give_devices(world, "works")
+    monkeypatch.setattr(Agent, "_fence", fence)
+    world["b"].hang_kernel(90 * SEC, is_pause=True)
+    world.run(40 * SEC)
+    assert (others_have(world, "web"), others_have(world, MOUNT)) == (True, has_switch)
+    assert actions.count("") == 1
+    assert (row(world, MOUNT).grant_on(B) is None) == has_switch
+
+
+def test_the_lock_of_a_cluster_file_system_waits_and_another_does_not() -> None:
+    world = cluster()
+    world["b"].set_virtual()
+    world.run(3 * SEC)
+    requests = LockRequest(id=0, name="gfs2", path="/sys/x"), LockRequest(id=0, name="plain")
+    for node in "ba":
+        for request in requests:
+            world[node].locks.ask(request)
+        world.run(2 * SEC)
+
+    def holders() -> dict[str, str]:
+        claims = state(world).applications.locks.claims
+        return {claim.request.name: claim.node for claim in claims if claim.token}
+
+    assert holders() == {"gfs2": "b", "plain": "b"}
+    world["b"].power_cut()
+    world.run(60 * SEC)
+    assert holders() == {"gfs2": "b", "plain": "a"}
+    assert synodctl(world, "a", ConfirmOff(node=B)).status == 0
+    world.run(SEC)
+    assert holders() == {"gfs2": "a", "plain": "a"}
