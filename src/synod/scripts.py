@@ -21,6 +21,7 @@ MAINS: Final = {
     "synod-fenced": "synod.fenced.main:main",
     "synod-fence-bus": "synod.fenced.bus:main",
     "synod-fence-disk": "synod.fence.disk.service:main",
+    "fence_synod_libvirt": "synod.fence.libvirt:main",
     "fence_synod_sbd": "synod.fence.disk.agents:sbd_main",
     "fence_synod_scsi": "synod.fence.disk.agents:scsi_main",
     "synod-groups": "synod.groups.main:main",
@@ -87,6 +88,7 @@ fencectl = _script("fencectl")
 synod_fenced = _script("synod-fenced")
 synod_fence_bus = _script("synod-fence-bus")
 synod_fence_disk = _script("synod-fence-disk")
+fence_synod_libvirt = _script("fence_synod_libvirt")
 fence_synod_sbd = _script("fence_synod_sbd")
 fence_synod_scsi = _script("fence_synod_scsi")
 synod_groups = _script("synod-groups")
