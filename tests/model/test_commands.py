@@ -178,8 +178,9 @@ GOLDEN: list[tuple[Command, str]] = [
         Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7, disk="sbd"),
         "980fa161a26231a6646576696365a162a36f666607a3736264",
     ),
-    (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),)),
-     "9610a1619091a162079192a16205"),
+    (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),),
+                   disks=((B, "sbd"),)),
+     "9710a1619091a162079192a162059192a162a3736264"),
     (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
      "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
     (ReportData(node=A, found=(Data(unit=DB, local="l", is_certain=True, remote="r", shared="s"),)),
@@ -240,6 +241,8 @@ GOLDEN: list[tuple[Command, str]] = [
 OLDER: list[tuple[Command, str]] = [
     (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
+    (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),)),
+     "9610a1619091a162079192a16205"),
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
                 level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000),

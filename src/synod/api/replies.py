@@ -235,6 +235,8 @@ class UnitBounds(TypedDict):
     """The part of the bound that waits for a hardware watchdog."""
     device_usec: int | None
     """The bound if a fence device comes before the lease, without the device's own time; else None."""
+    data: NotRequired[str]
+    """What protects the unit's shared data from a paused virtual machine, if it has such data."""
 
 
 class HealthCheck(TypedDict):

@@ -614,6 +614,7 @@ class ReportDevices:
     auxiliary: tuple[NodeName, ...] = ()
     timeout_usec: int = FENCE_TIMEOUT_USEC
     delays: tuple[tuple[NodeName, int], ...] = field(default=(), metadata={SINCE: 2})
+    disks: tuple[tuple[NodeName, str], ...] = field(default=(), metadata={SINCE: 3})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

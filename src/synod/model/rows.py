@@ -531,6 +531,8 @@ class NodeRow:
     """A positive number that no other member has had or will get; 0 below feature level 2."""
     is_virtual: bool = field(default=False, metadata={SINCE: 3})
     """Whether the node is a virtual machine, which can be paused (shared_storage.py)."""
+    fence_disks: tuple[tuple[NodeName, str], ...] = field(default=(), metadata={SINCE: 3})
+    """The nodes of ``fences`` for which that device is only a disk, each with its kind (``Fenced.disk``)."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
     """Derived by sites/attributes.py, and not part of snapshots. Do not modify the dictionary."""
 
@@ -586,6 +588,7 @@ class NodeRow:
             auxiliary=self.auxiliary_fences,
             timeout_usec=self.fence_timeout_usec,
             delays=self.fence_delays,
+            disks=self.fence_disks,
         )
 
     def fence_delay(self, target: NodeName) -> int:
@@ -596,6 +599,7 @@ class NodeRow:
         """Record the fence devices that the node reports."""
         self.fences, self.auxiliary_fences = command.targets, command.auxiliary
         self.fence_timeout_usec, self.fence_delays = command.timeout_usec, command.delays
+        self.fence_disks = command.disks
 
     def apply_set_node(self, command: SetNode) -> None:
         """Record the incarnation, the watchdog setting, the lease and the level that the node reports."""

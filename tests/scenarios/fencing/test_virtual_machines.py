@@ -11,6 +11,7 @@ from synod.base.ids import NodeName
 from synod.engine.protocol.effects import QUERY_DEVICE, SWITCH_POWER
 from synod.engine.protocol.events import DevicesLoaded, FenceReported
 from synod.engine.protocol.requests import ConfirmOff
+from synod.engine.status.cluster import list_bounds, list_units, status
 from synod.model.commands import SBD_DISK, NodeState
 from synod.model.locks import LockRequest
 from synod.model.snapshot import decode_state, encode_state
@@ -19,6 +20,7 @@ from tests.scenarios.helpers import (
     SEC,
     becomes,
     cluster,
+    node_of,
     row,
     spec,
     state,
@@ -149,9 +151,41 @@ def test_the_lock_of_a_cluster_file_system_waits_and_another_does_not() -> None:
         return {claim.request.name: claim.node for claim in claims if claim.token}
 
     assert holders() == {"gfs2": "b", "plain": "b"}
+    assert ["the users of gfs2 wait" in text for text in status(node_of(world, "a"))["warnings"]] == [True]
     world["b"].power_cut()
     world.run(60 * SEC)
+    assert "confirm-off b" in status(node_of(world, "a"))["outages"][0]
     assert holders() == {"gfs2": "b", "plain": "a"}
     assert synodctl(world, "a", ConfirmOff(node=B)).status == 0
     world.run(SEC)
     assert holders() == {"gfs2": "a", "plain": "a"}
+
+
+@pytest.mark.parametrize("device", ["none", "auxiliary", "sbd", "switch"])
+def test_bounds_and_status_tell_beforehand_whether_the_data_fails_over(device: str) -> None:
+    world = guests()
+    for name, machine in world.machines.items():
+        others = tuple(other for other in world.machines if other != name)
+        loaded = {
+            "none": DevicesLoaded(targets=()),
+            "auxiliary": DevicesLoaded(targets=(), auxiliary=others),
+            "sbd": DevicesLoaded(targets=others, disks=tuple((other, SBD_DISK) for other in others)),
+            "switch": DevicesLoaded(targets=others),
+        }
+        machine.agent.step(loaded[device])
+    world.run(SEC)
+    bounds = {one["unit"]: one for one in list_bounds(node_of(world, "a"))}
+    units = {one["unit"]: one for one in list_units(node_of(world, "a"))}
+    is_automatic = device == "switch"
+    assert [bounds[u(name)]["movable"] for name in (MOUNT, "db", "web")] == [
+        is_automatic,
+        is_automatic,
+        True,
+    ]
+    assert (units[MOUNT]["health"], units[u("web")]["health"]) == ("ok" if is_automatic else "warning", "ok")
+    if is_automatic:
+        assert bounds[MOUNT]["lease_usec"] > bounds[u("web")]["lease_usec"]
+        assert "fence device" in bounds[u("db")]["data"]
+    else:
+        assert "add a fence device" in bounds[u("db")]["why_never"]
+        assert "add a fence device" in units[MOUNT]["reason"]

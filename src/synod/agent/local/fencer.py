@@ -251,6 +251,7 @@ class Fencer:
             auxiliary=tuple(name for name in usable if is_auxiliary[name]),
             timeout_usec=max(map(_timeout, usable.values()), default=FENCE_TIMEOUT_USEC),
             delays=tuple((name, self._delays[name]) for name in usable if name in self._delays),
+            disks=tuple((name, disk) for name in usable if (disk := _only_disk(usable[name]))),
         )
         # A member that has lost its device needs its watchdog now. The other checks may take minutes.
         promised = self._reported.targets if self._reported else ()
@@ -361,6 +362,12 @@ def read_checks(path: Path) -> dict[str, str]:
         return read_json(path, _SAVED_BYTES_MAX, lambda value: map_of(str, value))
     except ValueError as error:
         raise StorageError(str(error)) from None
+
+
+def _only_disk(levels: list[LevelInfo]) -> str:
+    """Return the kind of the first level, if all that are not auxiliary are disks; else ""."""
+    disks = [level.disk for level in levels if not level.is_auxiliary]
+    return disks[0] if disks and all(disks) else ""
 
 
 def _timeout(levels: list[LevelInfo]) -> Usec:

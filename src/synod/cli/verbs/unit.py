@@ -290,7 +290,7 @@ def _bound_reason(row: UnitBounds) -> str:
     included = f"includes {' and '.join(parts)}" if parts and row["lease_usec"] is not None else ""
     usec = row["device_usec"]
     device = "" if usec is None else f"with a working fence device, {span(usec)} plus the device's time"
-    return "; ".join(text for text in (device, included, row["why_never"]) if text) or NOTHING
+    return "; ".join(filter(None, (device, included, row.get("data"), row["why_never"]))) or NOTHING
 
 
 def span(usec: int | None) -> str:

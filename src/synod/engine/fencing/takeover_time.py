@@ -5,6 +5,7 @@ The bound is computed from the configuration. It excludes the start of the unit 
 
 - There is no takeover if a unit that this unit needs or follows may be lost with the node for good.
 - A slow stop adds nothing: a partitioned node is reset by its watchdog, regardless of TimeoutStopSec=.
+- Shared data on a virtual machine waits for a fence device, unless its disks are reserved (data_proof.py).
 - A hardware watchdog adds twice its timeout, unless a fence device replaces the watchdog.
 - The present recovery inhibitors add their longest delay.
 - The loss of the leader adds an election, during which the leases keep aging.
@@ -23,11 +24,13 @@ its node declared lost, reset or fenced. It assumes that machines run and reconn
 
 from collections import Counter
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import Final
 
 from synod.base.batching import PAUSE_USEC_MAX
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.engine.fencing.data_proof import exposed_on, manual_takeover, writers
 from synod.engine.fencing.failure_detector import RESET_USEC, SILENT_USEC
 from synod.engine.fencing.fence import RETRY_USEC, request_timeout
 from synod.engine.fencing.lease import PING_USEC, LeaseTiming, hardware_wait
@@ -38,6 +41,7 @@ from synod.log.protocol.two_node import PAIR
 from synod.log.relay.child import FAILOVER_USEC
 from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import RequestedRole
+from synod.model.disk_rules import is_reserved
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -77,6 +81,8 @@ class Bound:
     why_never: str = ""
     by_device: Usec | None = None
     """The bound if the lease is the last level and a device answers, apart from that device's own time."""
+    data: str = ""
+    """What protects the unit's shared data from the pause of a virtual machine."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,21 +146,27 @@ def bounds(
     pair = voters if len(voters) == PAIR else ()
     rest = vacancy + COMMIT_USEC + (RELAY_USEC if state.mesh else NONE) + inhibited(state)
     rests = {name: rest + _tie(state, name, lease, pair) for name in state.nodes}
-    proofs, proofs_of_leader = (
-        {name: Usec(proof + rests[name]) for name, proof in _proofs(state, lease, election).items()}
-        for election in (NONE, leadership)
-    )
+
+    @cache
+    def times(election: Usec, unleased: frozenset[NodeName]) -> dict[NodeName, Usec]:
+        each = _proofs(state, lease, election, unleased)
+        return {name: Usec(proof + rests[name]) for name, proof in each.items()}
+
     needed = [name for name in sorted(voters or state.mesh) if not is_survived(state, name, voters)]
     hosts, early = possible_hosts(state), _first_uses_of_devices(state, lease)
-    lacking = lost_providers(state, hosts)
+    lacking, exposed = lost_providers(state, hosts), writers(state)
     found = []
     for unit, row in sorted(state.rows.items()):
         if row.spec is None or not row.spec.is_exclusive:
             continue
         eligible = hosts[unit]
-        if text := _why_never(state, row, eligible, lacking[unit]):
+        data = exposed.get(unit, ())
+        manual = (manual_takeover(state, one, hosts[one.unit]) for one in data)
+        if text := _why_never(state, row, eligible, lacking[unit]) or next(filter(None, manual), ""):
             found.append(Bound(unit=unit, worst=None, worst_of_leader=None, slowest=None, why_never=text))
             continue
+        unleased = frozenset(name for one in data for name in exposed_on(state, one, hosts[one.unit]))
+        proofs, proofs_of_leader = times(NONE, unleased), times(leadership, unleased)
         stuck = [name for name in needed if name in eligible]
         slowest = max(eligible, key=lambda name: proofs[name])
         worst = proofs[slowest]
@@ -179,8 +191,14 @@ def bounds(
             bound = Bound(unit=unit, worst=worst, worst_of_leader=worst_of_leader, slowest=slowest)
             if all(name in early for name in eligible):
                 bound = replace(bound, by_device=Usec(max(early[name] + rests[name] for name in eligible)))
-            found.append(bound)
+            found.append(replace(bound, data=_protection(row, unleased)))
     return found
+
+
+def _protection(row: Row, unleased: frozenset[NodeName]) -> str:
+    if unleased:
+        return "its data waits for the fence device"
+    return "its disks are reserved" if any(is_reserved(row, name) for name in row.hosts()) else ""
 
 
 def inhibited(state: ClusterState) -> int:
@@ -238,12 +256,15 @@ def _wait(state: ClusterState, node: NodeRow, lease: LeaseTiming) -> Usec:
     return timing.lease if state.is_child(node.name) else timing.grace(awaits_lease=False)
 
 
-def _proofs(state: ClusterState, lease: LeaseTiming, leadership: Usec) -> dict[NodeName, int]:
+def _proofs(
+    state: ClusterState, lease: LeaseTiming, leadership: Usec, unleased: frozenset[NodeName]
+) -> dict[NodeName, int]:
     """Return the longest time until each node is proved to be off. Each query and device may time out.
 
     A node that can send but not receive keeps sending until its own heartbeat timeout, so its peers notice
     after two timeouts. Until then the leadership may move to a voter that has not noticed yet, and that
     voter counts the lease again. ``leadership`` is the duration of an election that has to come first.
+    The lease of the nodes ``unleased`` is no proof.
     """
     requests = Counter[NodeName]()
     for row in state.nodes.values():
@@ -254,7 +275,7 @@ def _proofs(state: ClusterState, lease: LeaseTiming, leadership: Usec) -> dict[N
 
     def proof(node: NodeRow) -> int:
         timing = lease.of(node)
-        if node.has_watchdog or node.name not in requests:
+        if (node.has_watchdog and node.name not in unleased) or node.name not in requests:
             return max(earliest, missed + timing.takeover + hardware_wait(node))
         return max(earliest, missed + _wait(state, node, lease)) + SILENT_USEC + requests[node.name]
 

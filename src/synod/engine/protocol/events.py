@@ -299,6 +299,8 @@ class DevicesLoaded:
     """The longest time for which a Fence effect may run."""
     delays: tuple[tuple[NodeName, int], ...] = ()
     """DelaySec= in microseconds, for each target that has one."""
+    disks: tuple[tuple[NodeName, str], ...] = ()
+    """As ``NodeRow.fence_disks``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -31,6 +31,7 @@ from synod.base.ids import SITE_TOKEN_PREFIX, NodeName, UnitName
 from synod.base.links import split_addresses
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
+from synod.engine.fencing.data_proof import lock_warnings
 from synod.engine.fencing.stop_proof import explain
 from synod.engine.fencing.takeover_time import bounds, hardware_part, inhibited, is_survived, tolerances
 from synod.engine.node import Node
@@ -43,7 +44,7 @@ from synod.engine.status.units import describe_unit
 from synod.log.protocol.effects import Role
 from synod.model import adoption, disk_rules
 from synod.model.attributes import PROPERTIES, inhibit_max_usec, value_of
-from synod.model.commands import NodeState, RequestedRole
+from synod.model.commands import NodeState, Proof, RequestedRole
 from synod.model.levels import upgrade_wait
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UNIT_LISTS
@@ -262,7 +263,10 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     troubles += (*_unproved_stops(node), *tier_warnings(node), *_retained_locks(node))
     if node.log_core.quorate:
         troubles += (*site_warnings(node.state), *copy_warnings(node.state), *_bus_warnings(node))
-        troubles += tuple(disk_rules.watch_warnings(node.state.rows, node.state.nodes))
+        troubles += (
+            *disk_rules.watch_warnings(node.state.rows, node.state.nodes),
+            *lock_warnings(node.state),
+        )
     reply: ClusterStatus = {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,
@@ -338,10 +342,14 @@ def _unproved_stops(node: Node) -> list[str]:
 def _absent_holders(node: Node) -> list[NodeName]:
     """List the nodes that cannot release their enforced locks, and whose lease will not end those."""
     names = sorted(node.state.applications.locks.enforced) if node.log_core.quorate else ()
+
+    def is_kept(row: NodeRow) -> bool:
+        return not row.ends_with_lease or bool(node.state.reach(row, Proof.LEASE).kept_locks)
+
     return [
         row.name
         for row in (node.state.nodes[name] for name in names)
-        if row.state is NodeState.UNATTENDED or (row.state is NodeState.LOST and not row.ends_with_lease)
+        if row.state is NodeState.UNATTENDED or (row.state is NodeState.LOST and is_kept(row))
     ]
 
 
@@ -471,6 +479,7 @@ def list_bounds(node: Node) -> list[UnitBounds]:
             "inhibit_usec": delay,
             "hardware_wait_usec": hardware_part(node.state, bound),
             "device_usec": bound.by_device,
+            "data": bound.data,
         }
         for bound in found
     ]

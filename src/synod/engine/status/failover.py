@@ -9,6 +9,7 @@ warnings, so that a long chain costs linear time. It checks the capacity for eac
 from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
+from synod.engine.fencing.data_proof import manual_takeover
 from synod.engine.node import Node
 from synod.model.commands import Desired, NodeState
 from synod.model.node_checks import pending_checks
@@ -31,6 +32,7 @@ def failover_obstacle(node: Node, row: Row) -> str:
     homes = [name for name in row.staying_on if node.state.nodes[name].state is NodeState.ONLINE]
     for home in homes:
         text = _lack_of_proof(node.state, home) or _lack_of_node(node, row, home)
+        text = text or manual_takeover(node.state, row, [home])
         if text := text or _lack_of_requirement(node, row.spec, home):
             is_meant = _is_meant_to_move(node.state, row, row.spec)
             return f"it could not fail over from {home}: {text}" if is_meant else ""

@@ -109,6 +109,7 @@ class Reporter:
             auxiliary=loaded.auxiliary,
             timeout_usec=loaded.timeout_usec,
             delays=loaded.delays,
+            disks=loaded.disks,
         )
 
     def set_hardware(self, hardware: HardwareRead) -> None:
@@ -370,6 +371,8 @@ class Reporter:
 
     def _report_devices(self) -> None:
         view, devices = self._view, self._devices
+        if devices is not None and view.state.level < VIRTUAL_LEVEL:
+            devices = replace(devices, disks=())
         if devices is None or self._is_reporting or view.state.nodes[view.me].devices == devices:
             return
         self._is_reporting = True

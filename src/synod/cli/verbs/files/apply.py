@@ -21,6 +21,7 @@ from synod.cli.verbs.files import checks, distribution
 from synod.cli.verbs.files.plan import Proposal, propose, show
 from synod.config.edits import Edit
 from synod.engine.context.rights import Right, denial
+from synod.engine.fencing.data_proof import manual_takeover
 from synod.host import unit_files
 from synod.host.paths import Paths
 from synod.model import adoption
@@ -202,13 +203,15 @@ def _to_distribute(found: Proposal) -> list[str]:
 
 
 def _note_obstacles(session: Session, found: Proposal) -> None:
-    """Name the online nodes whose other files keep the new annotations from working."""
+    """Say what keeps the new annotations from working on an online node, or from failing over."""
     state = propose(session, {}, ()).state
     for row in (state.rows[one.unit] for one in found.edits if one.unit in state.rows):
         online = [node for node in row.reports if state.nodes[node].state is NodeState.ONLINE]
         for node, error in file_errors(row, state.nodes).items():
             if node in online:
                 session.output.note(f"{row.unit} will not start on {node}: {error}")
+        if not row.is_per_node and online[1:] and (text := manual_takeover(state, row, online)):
+            session.output.note(f"{row.unit} will not fail over by itself: {text}.")
         if any(node in online for node in adoption.differing(row, state.nodes, state.specs)):
             session.output.note(
                 f"The annotation of {row.unit} still differs between the nodes, because some have other "

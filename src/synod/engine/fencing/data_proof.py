@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Tells beforehand which proof the takeover of shared data will need (docs/safety.md, 3.5).
+
+model/proofs.py decides that after the loss of a node. This module only describes it, for ``apply``,
+``bounds`` and ``status``.
+"""
+
+from collections.abc import Iterable
+
+from synod.base.ids import NodeName, UnitName
+from synod.model.commands import SCSI_DISK
+from synod.model.rows import Row
+from synod.model.shared_storage import guards_late_writes, may_write_late, storage_of
+from synod.model.state import ClusterState
+
+_REMEDY = "add a fence device that switches it off and can tell that it is off (synod.fence(5))"
+
+
+def _devices(state: ClusterState, node: NodeName) -> set[str]:
+    """Return the kinds of the devices that can confirm every loss of a node; "" is a power switch."""
+    return {dict(row.fence_disks).get(node, "") for row in state.nodes.values() if node in row.fences}
+
+
+def exposed_on(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> list[NodeName]:
+    """List those nodes whose lease would not free a unit, because of what it writes to."""
+    return [name for name in nodes if may_write_late(row, state.nodes[name])]
+
+
+def manual_takeover(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> str:
+    """Return why the loss of one of these nodes needs an administrator, and how to change that; else ""."""
+    for name in exposed_on(state, row, nodes):
+        kinds, node = _devices(state, name), state.nodes[name]
+        if "" not in kinds and may_write_late(row, node, are_disks_fenced=SCSI_DISK in kinds):
+            storage = storage_of(row, name)
+            other = ", or use a disk with persistent reservations" if storage.startswith("/dev/") else ""
+            return (
+                f"{name} is a virtual machine, which may be paused while {row.unit} writes to {storage}, "
+                f"so a takeover waits for its return or for confirm-off; {_REMEDY}{other}"
+            )
+    return ""
+
+
+def writers(state: ClusterState) -> dict[UnitName, list[Row]]:
+    """Return for each unit the exposed exclusive units that it is, needs or follows, if there are any."""
+    guests = [name for name, row in state.nodes.items() if row.is_virtual]
+    found: dict[UnitName, list[Row]] = {}
+    for row in state.rows.values() if guests else ():
+        if not row.is_per_node and any(
+            exposed_on(state, row, [name]) for name in guests if name in row.reports
+        ):
+            queue, seen = [row.unit], {row.unit}
+            for unit in queue:
+                found.setdefault(unit, []).append(row)
+                after = {*state.edges.needed_by.get(unit, ()), *state.edges.followed_by.get(unit, ())} - seen
+                seen |= after
+                queue += sorted(after)
+    return found
+
+
+def lock_warnings(state: ClusterState) -> list[str]:
+    """Describe each cluster file system that the loss of a member would freeze until confirm-off."""
+    stuck: dict[str, list[NodeName]] = {}
+    table = state.applications.locks
+    for name in sorted(table.enforced):
+        kinds = _devices(state, name)
+        for claim in table.claims_of(name).values() if "" not in kinds else ():
+            if guards_late_writes(claim, state.nodes[name], are_disks_fenced=SCSI_DISK in kinds):
+                stuck.setdefault(claim.request.name, []).append(name)
+    return [
+        f"if the virtual machine {' or '.join(names)} fails, the users of {lock} wait for its return or for "
+        f"confirm-off; {_REMEDY}"
+        for lock, names in sorted(stuck.items())
+    ]
