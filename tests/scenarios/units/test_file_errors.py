@@ -111,3 +111,57 @@ def test_an_error_on_a_node_that_may_not_run_the_unit_does_not_matter() -> None:
     world["a"].power_cut()
     world.run(30 * SEC)
     assert ERROR not in describe_unit(node_of(world, "b"), row(world, "db"))["reason"]
+
+
+def test_the_health_names_the_error_of_a_unit_that_nobody_has_started() -> None:
+    world = cluster(spec("db"))
+    set_error(world, "b")
+    world.run(5 * SEC)
+    assert [alarm.text for _, alarm in state(world).alarms] == [f"'db.service' will not start on b: {ERROR}"]
+
+
+def test_an_annotation_with_an_error_does_not_replace_the_adopted_one() -> None:
+    world = cluster(spec("db", tickets=("t",)))
+    world.run(3 * SEC)
+    for machine in world.machines.values():
+        machine.files.errors = {u("db"): ERROR}
+        machine.reload({u("db"): spec("db")})
+        world.run(SEC)
+    assert row(world, "db").spec == spec("db", tickets=("t",))
+    set_error(world, "abc", "")
+    becomes(world, lambda: row(world, "db").spec == spec("db"), "the corrected files count")
+
+
+KINDS = {
+    "exclusive": {},
+    "per-node": {"instances": None},
+    "floating": {"instances": None, "is_floating": True},
+}
+
+
+@pytest.mark.parametrize("dependency", ["requires", "binds_to"])
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("is_readable", [True, False], ids=["unknown-key", "unreadable"])
+def test_an_error_on_all_nodes_stops_nothing(kind: str, dependency: str, *, is_readable: bool) -> None:
+    web = spec("web", after="db", **{dependency: "db"})
+    world = cluster(spec("db", **KINDS[kind]), web)
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "web")
+    world.run(5 * SEC)
+
+    def runs() -> list[object]:
+        starts = [one.services.runs(u(name)) for one in world.machines.values() for name in ("db", "web")]
+        return [where(world, "db"), where(world, "web"), starts]
+
+    before = runs()
+    assert all(before)
+    for machine in world.machines.values():
+        machine.files.errors = {u("db"): ERROR}
+        machine.reload(machine.specs if is_readable else {web.unit: web})
+    world.run(30 * SEC)
+    assert runs() == before
+    assert ERROR in state(world).alarms[0][1].text
+    for machine in world.machines.values():
+        machine.kill_agent()
+        world.run(10 * SEC)
+    assert runs() == before

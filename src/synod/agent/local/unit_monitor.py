@@ -391,7 +391,7 @@ class UnitMonitor:
             await self.manager.daemon_reload()
         self.jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
         self.jobs.batch_units = {name for name, unit in units.items() if unit.is_batch}
-        self._watch(specs)
+        self._watch(specs, unusable)
         self._unread |= changed
         states, started = await self._read_units(units, listing, exclusive)
         # A new engine must get all states in its first event, and a forgotten instance would get a new row.
@@ -545,7 +545,8 @@ class UnitMonitor:
                     unit=unit or None,
                 )
 
-    def _watch(self, specs: list[UnitSpec]) -> None:
+    def _watch(self, specs: list[UnitSpec], unusable: list[UnitName]) -> None:
+        """``unusable`` units have no spec, but may be running. Unwatched, they would count as down."""
         self._is_about_to_watch = False
         wanted: dict[UnitName, None] = {}
         for spec in specs:
@@ -560,7 +561,7 @@ class UnitMonitor:
             )
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
-        for unit in self._tracked_units:
+        for unit in (*self._tracked_units, *unusable):
             wanted |= dict.fromkeys((unit, hold_of(unit)))
         for unit in [unit for unit in self._watched if unit not in wanted]:
             self.manager.unwatch(unit)

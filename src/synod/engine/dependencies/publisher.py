@@ -82,7 +82,7 @@ class Publisher:
 
     def is_known(self, unit: UnitName) -> bool:
         """Whether the export of a local unit is accurate. A new agent must reconcile the unit first."""
-        return unit in self._reconciled or unit not in self._view.specs
+        return unit in self._reconciled or not (unit in self._view.specs or unit in self._view.errors)
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
         """Whether the controller has requested a stop, or will do so as soon as its start job ends."""

@@ -297,10 +297,11 @@ class Reporter:
 
         Files with an error may lack a whole drop-in. Their annotation must not delay the adoption of the
         right one, or lower Instances= for the other nodes. The same holds for an address of which this node
-        has only the template, because it lacks the unit with Address=.
+        has only the template, because it lacks the unit with Address=. If all nodes have an error, the
+        adopted annotation stays: a mistyped Ticket= must not free a running unit from its ticket.
         """
         view, own, owners = self._view, self._view.specs[unit], self._lacking_owners(unit)
-        if not (owners or unit in view.errors) or self._is_running(unit) or view.grant(unit) is not None:
+        if not (owners or unit in view.errors):
             return own
         row = view.row(unit)
         others = [view.state.nodes[name] for name in sorted(row.offered_by) if name != view.me]
@@ -309,7 +310,10 @@ class Reporter:
         sound = [node for node in others if node.is_worker and node.state is NodeState.ONLINE]
         if owners:  # while their nodes are away, the address must not become free to run without them
             sound += [node for node in others if node.is_worker]
-        return view.state.specs.get(row.reports[sound[0].name]) if sound else own
+        if not sound:
+            return row.spec if row.spec is not None and unit in view.errors else own
+        is_in_use = self._is_running(unit) or view.grant(unit) is not None
+        return own if is_in_use else view.state.specs.get(row.reports[sound[0].name])
 
     def _lacking_owners(self, unit: UnitName) -> list[UnitName]:
         """List the units that this node lacks, and that an address follows only on other nodes."""

@@ -14,6 +14,7 @@ from synod.model import adoption
 from synod.model.alarms import shortened
 from synod.model.commands import Alarm, AlarmKind
 from synod.model.rows import Row
+from synod.model.unit_state import ocf_stop_of
 
 
 class SpecDrift:
@@ -43,11 +44,13 @@ class SpecDrift:
                 self._check_instance_count(row)
 
     def _check_error(self, unit: UnitName) -> None:
-        """Raise an alarm if the cluster cannot manage the unit here, or loses a node for its recovery."""
+        """Raise an alarm if the unit cannot start here."""
         view, error = self._view, self._view.errors.get(unit)
+        # An OCF resource whose drop-in was removed lingers as an instance of the template, with an error.
+        may_be_removed = unit in view.specs and ocf_stop_of(unit) and not view.row(unit).is_wanted
         if error is None or view.is_witness:
             self._errors.pop(unit, None)
-        elif self._errors.get(unit) != error and (unit not in view.specs or view.row(unit).is_wanted):
+        elif self._errors.get(unit) != error and not may_be_removed:
             self._errors[unit] = error
             text = self._error_text(unit, error)
             if all(known.text != shortened(text) for _, known in view.state.alarms):

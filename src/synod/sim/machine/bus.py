@@ -247,7 +247,7 @@ class Bus:
             wanted |= dict.fromkeys(self._host.files.parts.get(unit, ()))
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
-        for unit in self._tracked_units:
+        for unit in (*self._tracked_units, *self._host.files.errors):
             wanted |= dict.fromkeys((unit, hold_of(unit)))
         return wanted
 
