@@ -123,6 +123,38 @@ def test_dependents_stop_first(db: UnitSpec) -> None:
     becomes(world, lambda: (where(world, "db"), where(world, "web")) == ("b", "c"), "both run again")
 
 
+HEIRS = (
+    on("app", "b", requires="db", after="db"),
+    on("web", "c", requires="app", after="app"),
+)
+
+
+def test_a_dependent_without_the_ticket_is_down_when_it_expires() -> None:
+    world = Holder(DB, *HEIRS, OTHER)
+    world["c"].freeze_agent(5 * EXPIRY)  # no barrier reaches web
+    world.expire()
+    assert (where(world, "web"), where(world, "other")) == ("", "b")
+
+
+@pytest.mark.parametrize("expiry", [EXPIRY, 0], ids=["expiring", "manual"])
+@pytest.mark.parametrize("is_provider_down", [False, True])
+def test_a_dependent_without_the_ticket_follows_it(expiry: int, *, is_provider_down: bool) -> None:
+    world = Holder(replace(DB, failure_limit=0), *HEIRS, expiry=expiry)
+    if is_provider_down:
+        world["b"].services.crash(u("db"))
+        world.run(SEC)
+    assert where(world, "web") == "c"
+    world.release(3 * SEC)
+    assert (where(world, "app"), where(world, "web")) == ("", "")
+    assert world.order.index("web inactive") < world.order.index("app deactivating")
+    world.tenure += 1
+    world.mirror(is_granted=True)
+    if is_provider_down:
+        systemctl(world, "b", "start", "db")
+    becomes(world, lambda: where(world, "web") == "c", "it runs again")
+    assert world.resets() == ""
+
+
 @both_kinds
 @pytest.mark.parametrize("fault", ["frozen", "dead", "stop hangs", "stop fails"])
 def test_the_watchdog_resets_a_node_even_in_a_pause(db: UnitSpec, fault: str) -> None:

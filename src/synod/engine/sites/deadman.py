@@ -2,7 +2,8 @@
 """The deadman: stops, kills and finally resets what depends on an expiring ticket (docs/safety.md, 3.13).
 
 Each unit of an expiring ticket that may run here has a *deadline*: the earliest times of its tickets'
-leases. The deadline is in the saved state, so a new agent enforces it without the log.
+leases. The deadline is in the saved state, so a new agent enforces it without the log. A unit *inherits* the
+shared tickets of the units that it requires and is ordered after, directly or through others.
 
 Invariants:
 
@@ -72,10 +73,23 @@ class Deadman:
 
     def note(self, units: dict[UnitName, None]) -> None:
         """Follow the changed units that have a ticket. Call this before acting on any of them."""
+        view, needed_by = self._view, self._view.state.edges.needed_by
         for unit in units:
-            if self._view.tickets_of(unit):
+            if view.tickets_of(unit):
                 self._units[unit] = None
+        queue = [unit for unit in units if self._follows_a_ticket(unit)] if self._units else []
+        seen = set(queue)
+        for unit in queue:
+            self._units[unit] = None
+            heirs = [name for name in needed_by.get(unit, ()) if name not in seen]
+            seen.update(heirs)
+            queue += heirs
         self.reconcile()
+
+    def _follows_a_ticket(self, unit: UnitName) -> bool:
+        """Whether a unit, or one that it needs, is among those that may have a ticket."""
+        spec = self._view.spec(unit)
+        return unit in self._units or (spec is not None and any(name in self._units for name in spec.needed))
 
     def reconcile(self) -> None:
         """Update the deadlines, the watchdog, and this node's use of tickets."""
@@ -97,11 +111,16 @@ class Deadman:
 
     def _reconcile_unit(self, unit: UnitName) -> list[str]:
         """Update the tables for a unit, and return the tickets that this node needs for it."""
-        view, names, may_run = self._view, self._shared_tickets(unit), self._may_run(unit)
+        view, may_run = self._view, self._may_run(unit)
+        inherited = [(name, one) for one in self._providers(unit) for name in self._shared_tickets(one)]
+        names = list(dict.fromkeys([*self._shared_tickets(unit), *(name for name, _ in inherited)]))
+        # The log stops only the units that name a ticket, and those that require one of them that is up.
+        lost = {name: view.row(one).lacks[name] for name, one in inherited if name in view.row(one).lacks}
+        must_stop = any(stops and name not in view.tickets_of(unit) for name, stops in lost.items())
         expiring = [name for name in names if view.state.tickets[name].expiry_usec]
         is_departing = self._is_departing(unit, names)
         is_barred = bool(expiring) and self._leases.is_unable
-        is_wanted = not is_barred and self._is_to_run(unit)
+        is_wanted = not (is_barred or lost) and self._is_to_run(unit)
         fresh = None
         is_needed = may_run or is_wanted or self._deadlines.get(unit, NO_DEADLINE).needs_reset
         # A replay may not have reached all tickets of the unit.
@@ -114,7 +133,7 @@ class Deadman:
         is_leased = all(map(self._leases.is_user, names)) and (fresh is not None or not expiring)
         if is_wanted and names != expiring and unit not in view.open_gates:
             is_leased = is_leased and self._are_confirmed(names)
-        is_stopping = is_departing or (unit in self._lapsed and unit not in view.stop_failed)
+        is_stopping = is_departing or must_stop or (unit in self._lapsed and unit not in view.stop_failed)
         is_lapsed = (times is not None and times.stop_at <= view.now) or (may_run and is_stopping)
         self._put(self._present, unit, is_in=is_present)
         self._put(self._lapsed, unit, is_in=is_lapsed)
@@ -177,6 +196,16 @@ class Deadman:
         tickets, lacks = self._view.state.tickets, self._view.row(unit).lacks
         shared = self._view.shared_tickets_of(unit)
         return [name for name in shared if tickets[name].expiry_usec or lacks.get(name, True)]
+
+    def _providers(self, unit: UnitName) -> list[UnitName]:
+        """List the units whose tickets a unit inherits. A floating unit may run twice, and inherits none."""
+        queue, seen = [] if self._view.is_floating(unit) else [unit], {unit}
+        for one in queue:
+            spec = self._view.spec(one)
+            found = [name for name in spec.needed if name in spec.after and name not in seen] if spec else []
+            seen.update(found)
+            queue += found
+        return queue[1:]
 
     def _may_run(self, unit: UnitName) -> bool:
         view = self._view
