@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 import synod.config
+import synod.early
 import synod.fence
 import synod.ocf
 from synod.config.finding import CODES, Severity, finding
@@ -28,7 +29,7 @@ def test_an_unlisted_code_is_a_bug():
 def test_every_code_is_used_and_described():
     source = "".join(
         path.read_text()
-        for package in (synod.config, synod.fence, synod.ocf)
+        for package in (synod.config, synod.early, synod.fence, synod.ocf)
         for path in Path(package.__file__).parent.rglob("*.py")
         if path.name != "finding.py"
     )

@@ -60,7 +60,6 @@ def test_a_bad_header_ends_the_reading(line):
     assert [a.key for a in file.assignments] == ["A"]
     assert [(problem.line, problem.is_fatal) for problem in file.problems] == [(3, True)]
     assert file.is_broken
-    assert "B=2" in file.unread
 
 
 def test_what_is_not_utf8_ends_the_reading_unless_it_is_a_comment():
@@ -74,7 +73,6 @@ def test_odd_lines_are_told_and_passed_over():
     assert [a.key for a in file.assignments] == ["B"]
     assert [(p.line, p.section, p.is_fatal) for p in file.problems] == [(1, "", False), (3, "S", False)]
     assert not file.is_broken
-    assert not file.unread
 
 
 def test_a_file_beyond_the_limit_is_refused():

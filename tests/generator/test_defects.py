@@ -80,7 +80,7 @@ def test_a_defect_in_the_scan_ends_neither_verify_nor_the_agent(
     units = load_units(root)
     monkeypatch.setattr(linter, "scan", failing_for_odd(linter.scan, lambda _: "odd.service"))
     assert [one.code for one in linter.verify(root)] == ["internal"]
-    assert list(linter.errors(units, linter.index_of(root)[0], Host())) == ["a.service"]
+    assert linter.errors(units, linter.index_of(root)[0], Host())["a.service"].code == "refuse-manual"
 
 
 def test_a_defect_about_a_generated_unit_hides_no_other(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:

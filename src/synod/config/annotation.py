@@ -4,8 +4,8 @@
 The grammar is that of synod-unit(5). Keys are case-sensitive, and specifiers are expanded in lists. Each
 assignment extends a list, and an empty assignment resets it. For a single value the last assignment wins.
 
-Any error leaves the unit without a spec, and therefore without a grant, because a partial annotation could
-start the unit without its dependencies. This module does not check that the named units exist.
+Any error keeps the unit from starting, because a partial annotation could start it without its dependencies.
+Most errors also leave it without a spec. This module does not check that the named units exist.
 """
 
 import difflib
@@ -36,10 +36,12 @@ from synod.early.gating import (
     SHARE_KEYS,
     UNSTARTABLE,
     annotation_line,
+    flaws,
+    header_line,
     is_own_unit,
 )
 from synod.early.unit_names import split_name
-from synod.early.unit_syntax import COMMENTS, Assignment, IniFile, boolean_setting, words
+from synod.early.unit_syntax import COMMENTS, Assignment, IniFile, boolean_setting, continuations, words
 from synod.model.attributes import Condition, Preference
 from synod.model.commands import COMMAND_BYTES_MAX
 from synod.model.placement import Affinity, Share, Spread, Use
@@ -78,8 +80,9 @@ class Mention:
 class Annotation:
     """The combined result of a unit's [X-Synod] sections.
 
-    ``spec`` is None if any finding is an error. ``mentions`` omits values that a later empty assignment
-    reset.
+    ``spec`` is None if a finding is an error, unless that is only about a line outside the annotation or an
+    unknown key: the agent then still supervises a running instance. ``mentions`` omits values that a later
+    empty assignment reset.
     """
 
     unit: UnitName
@@ -98,8 +101,8 @@ class Annotation:
 def parse_annotation(unit: UnitName, files: Sequence[IniFile], host: Host) -> Annotation | None:
     """Parse a unit's annotation from its fragment and drop-ins, given in the order that systemd uses.
 
-    Returns None if no file has an [X-Synod] section, not counting type-wide drop-ins. Errors in the files
-    are returned as findings, and never raised.
+    Returns None if no file has an [X-Synod] section or is meant to, not counting type-wide drop-ins. Errors
+    in the files are returned as findings, and never raised.
     """
     reader = _Reader(unit=unit, host=host)
     try:
@@ -128,7 +131,10 @@ class _Reader:
     values: dict[str, int | str | None] = field(default_factory=dict)
     scalars: dict[str, Mention] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+    ignored: list[Finding] = field(default_factory=list)
+    """The errors that leave the rest of the annotation usable."""
     origin: tuple[str, int] | None = None
+    has_header: bool = False
 
     def read(self, file: IniFile) -> None:
         line = annotation_line(file)
@@ -137,9 +143,20 @@ class _Reader:
         if self.origin is None:
             self.origin = (file.path, line)
             self.inherit(file.path, line)
+        for flaw in flaws(file):
+            self.ignore(flaw.code, file.path, flaw.line, flaw.message, flaw.hint)
+        if header_line(file):
+            self.read_sections(file)
+
+    def read_sections(self, file: IniFile) -> None:
+        self.has_header = True
         for problem in file.problems:
             if problem.is_fatal or problem.section == SECTION:
-                self.complain("syntax", file.path, problem.line, problem.message)
+                self.complain("syntax", file.path, problem.line, problem.summary)
+        for one, text in continuations(file):
+            if one.section == SECTION and (key := text.partition("=")[0].rstrip()) in KEYS:
+                message = f"a backslash joins the line of {key}= to this one"
+                self.ignore("syntax", file.path, one.line, message, "remove the backslash")
         for assignment in file.assignments:
             if assignment.section == SECTION:
                 self.assign(assignment, file.path)
@@ -154,6 +171,9 @@ class _Reader:
 
     def complain(self, code: str, file: str, line: int, message: str, *, hint: str = "") -> None:
         self.findings.append(finding(code, message, file=file, line=line, unit=self.unit, hint=hint))
+
+    def ignore(self, code: str, file: str, line: int, message: str, hint: str) -> None:
+        self.ignored.append(finding(code, message, file=file, line=line, unit=self.unit, hint=hint))
 
     def assign(self, assignment: Assignment, file: str) -> None:
         key = assignment.key
@@ -174,13 +194,8 @@ class _Reader:
                 hint="write it in [Unit]",
             )
         elif not key.startswith("X-"):
-            self.complain(
-                "unknown-key",
-                file,
-                assignment.line,
-                f"'{key[:_SHOWN_MAX]}=' is not a key of [X-Synod]",
-                hint=_suggest(key),
-            )
+            message = f"'{key[:_SHOWN_MAX]}=' is not a key of [X-Synod]"
+            self.ignore("unknown-key", file, assignment.line, message, _suggest(key))
 
     def extend(self, assignment: Assignment, file: str) -> None:
         key = assignment.key
@@ -331,13 +346,13 @@ class _Reader:
             mentions += self.implicit_after()
         self.check_size(mentions, file, line)
         shares = self.shares(mentions)
-        is_broken = any(found.severity is Severity.ERROR for found in self.findings)
+        is_broken = not self.has_header or any(found.severity is Severity.ERROR for found in self.findings)
         spec = None if is_broken else self.spec(mentions, shares)
         return Annotation(
             unit=self.unit,
             spec=spec,
             mentions=(*mentions, *self.scalars.values()),
-            findings=tuple(self.findings),
+            findings=(*self.ignored, *self.findings),
             file=file,
             line=line,
         )

@@ -40,16 +40,13 @@ class Finding:
 CODES: Final[dict[str, tuple[Severity, str]]] = {
     "unreadable": (Severity.ERROR, "A unit file or drop-in cannot be read."),
     "syntax": (Severity.ERROR, "A line of an annotated file violates systemd.syntax(7)."),
-    "section-typo": (Severity.ERROR, "A misspelled [X-Synod] header; the section is ignored."),
-    "misplaced-key": (
-        Severity.WARNING,
-        "A key of [X-Synod] in [Unit], [Service] or [Install], where it is ignored.",
-    ),
+    "section-typo": (Severity.ERROR, "A line that resembles the header [X-Synod], but is not read as that."),
+    "misplaced-key": (Severity.ERROR, "A key of [X-Synod] outside that section."),
     "ignored-file": (
         Severity.WARNING,
         "An annotation in a file that systemd does not read because of its name.",
     ),
-    "unknown-key": (Severity.WARNING, "A key that [X-Synod] does not have; it is ignored."),
+    "unknown-key": (Severity.ERROR, "A key that [X-Synod] does not have."),
     "unknown-node": (Severity.WARNING, "A node name that belongs to no member of the cluster."),
     "missing-program": (Severity.WARNING, "The program of HealthCheck= cannot be executed on this node."),
     "no-network": (Severity.WARNING, "No interface of this node is in the network of an Address=."),
@@ -87,7 +84,6 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "The placement settings allow fewer nodes than Instances= requires.",
     ),
-    "missing-ticket": (Severity.WARNING, "A unit requires a unit with Ticket=, but lacks that Ticket=."),
     "no-effect": (
         Severity.WARNING,
         "A setting without effect, such as Prefer= for a node that Nodes= excludes.",
@@ -126,7 +122,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         "An exclusive service without TimeoutStopSec=: if its stop hangs, other nodes wait for 90 seconds.",
     ),
     "fstab-auto": (
-        Severity.WARNING,
+        Severity.ERROR,
         "An exclusive unit from /etc/fstab lacks noauto, so mount -a or swapon -a bypasses its gate.",
     ),
     "nfs-locks": (

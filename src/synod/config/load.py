@@ -19,6 +19,7 @@ from synod.early.gating import TRIGGERS
 from synod.early.unit_search import follow, read_host
 from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, boolean_setting, parse, words
 
+_SEARCHED_BYTES_MAX = 64 * FILE_BYTES_MAX
 _NOWHERE = Host()
 _NO_COMMAND = ("", "true", "/bin/true", "/usr/bin/true")
 
@@ -159,8 +160,9 @@ def _load(
 def _read(path: str, root: str, unit: str, findings: list[Finding]) -> IniFile:
     try:
         with open(follow(root, path), "rb") as file:
-            # One byte more than allowed is enough for the parser to refuse the file.
-            return parse(file.read(FILE_BYTES_MAX + 1), path)
+            # The parser refuses a large file, but a header anywhere in it gates the unit.
+            size = min(os.fstat(file.fileno()).st_size, _SEARCHED_BYTES_MAX)
+            return parse(file.read(max(size, FILE_BYTES_MAX + 1)), path)
     except FileNotFoundError:  # a dangling link or a file that was just removed; systemd ignores it too
         return IniFile(path=path)
     except OSError as error:

@@ -56,28 +56,23 @@ class Problem:
         message: str,
         *,
         summary: str = "",
-        header: str = "",
         is_fatal: bool = False,
     ) -> None:
         self.line, self.section, self.message, self.is_fatal = line, section, message, is_fatal
         self.summary = summary or message
-        """For a fatal problem, a message that quotes nothing from the file."""
-        self.header = header
-        """The line itself if it is a malformed section header."""
+        """A message that quotes nothing from the file."""
 
 
 class IniFile:
     """The parsed contents of a file, in the order of its lines. Only parse() modifies it."""
 
-    __slots__ = ("assignments", "headers", "path", "problems", "unread")
+    __slots__ = ("assignments", "data", "headers", "path", "problems")
 
-    def __init__(self, path: str) -> None:
-        self.path = path
+    def __init__(self, path: str, data: bytes = b"") -> None:
+        self.path, self.data = path, data
         self.headers: list[Header] = []
         self.assignments: list[Assignment] = []
         self.problems: list[Problem] = []
-        self.unread = ""
-        """The whole text of the file if parsing ended early; otherwise empty."""
 
     @property
     def is_broken(self) -> bool:
@@ -87,10 +82,9 @@ class IniFile:
 
 def parse(data: bytes, path: str) -> IniFile:
     """Parse the contents of a file. ``path`` is only copied into the result."""
-    file = IniFile(path)
+    file = IniFile(path, data)
     if fatal := _parse_into(file, data):
         file.problems.append(fatal)
-        file.unread = data.decode(errors="replace")
     return file
 
 
@@ -113,6 +107,34 @@ def boolean_setting(assignments: list[Assignment], section: str, key: str, *, de
     return default
 
 
+def physical_lines(data: bytes) -> list[tuple[int, bytes, bool | None]]:
+    """List (number, bytes, whether a backslash joins it to an earlier line), with None for a comment."""
+    lines: list[tuple[int, bytes, bool | None]] = []
+    is_joined = is_bom_seen = False
+    for line, part in enumerate([*_split(data), b""], 1):  # the last line may end in a backslash too
+        if _is_comment(part):
+            lines.append((line, part, None))
+            continue
+        if not is_bom_seen and part.startswith(_BOM):
+            part, is_bom_seen = part[len(_BOM) :], True
+        lines.append((line, part, is_joined))
+        is_joined = _is_continued(part)
+    return lines
+
+
+def continuations(file: IniFile) -> list[tuple[Assignment, str]]:
+    """List each assignment that ends in a backslash, once with each line that is joined to it, stripped."""
+    if b"\\" not in file.data or not file.assignments:
+        return []
+    by_line, found, last = {one.line: one for one in file.assignments}, [], None
+    for line, part, is_joined in physical_lines(file.data):
+        if is_joined is False:
+            last = by_line.get(line)
+        elif is_joined and last:
+            found.append((last, part.decode(errors="replace").strip(BLANKS)))
+    return found
+
+
 def _parse_into(file: IniFile, data: bytes) -> Problem | None:
     """Add the lines to ``file`` up to the first fatal problem, and return that."""
     if len(data) > FILE_BYTES_MAX:
@@ -131,14 +153,15 @@ def _parse_into(file: IniFile, data: bytes) -> Problem | None:
             if len(text) < 2 or text[-1] != "]" or not _UNSAFE.isdisjoint(name):
                 message = f"'{text[:80]}' is not a section header"
                 summary = "this is not a section header"
-                return Problem(line, section, message, summary=summary, header=text, is_fatal=True)
+                return Problem(line, section, message, summary=summary, is_fatal=True)
             section = name
             file.headers.append(Header(name, line))
             continue
         key, equals, value = text.partition("=")
         key = key.strip(BLANKS)
         if not equals:
-            file.problems.append(Problem(line, section, f"'{text[:80]}' has no '='"))
+            message = f"'{text[:80]}' has no '='"
+            file.problems.append(Problem(line, section, message, summary="the line has no '='"))
         elif not file.headers:
             file.problems.append(Problem(line, section, f"'{key[:80]}=' is outside of any section"))
         else:
@@ -148,20 +171,24 @@ def _parse_into(file: IniFile, data: bytes) -> Problem | None:
 
 def _logical_lines(data: bytes) -> list[tuple[int, bytes]]:
     """List (number of the first line, bytes), continued lines joined by a space, comments left out."""
-    physical = [one for one in enumerate(_split(data), 1) if one[1].lstrip(b" \t")[:1] not in _COMMENT_BYTES]
     if b"\\" not in data and _BOM not in data:
-        return physical
-    lines, pending, start, is_bom_seen = [], b"", 0, False
-    for line, part in physical:
-        if not is_bom_seen and part.startswith(_BOM):
-            part, is_bom_seen = part[len(_BOM) :], True
-        pending, start = pending + part, start or line
-        if (len(pending) - len(pending.rstrip(b"\\"))) % 2:
-            pending = pending[:-1] + b" "
-        else:
-            lines.append((start, pending))
-            pending, start = b"", 0
-    return [*lines, (start, pending)] if start else lines
+        return [one for one in enumerate(_split(data), 1) if not _is_comment(one[1])]
+    lines: list[tuple[int, list[bytes]]] = []
+    for line, part, is_joined in physical_lines(data):
+        piece = part[:-1] + b" " if _is_continued(part) else part
+        if is_joined:
+            lines[-1][1].append(piece)
+        elif is_joined is not None:
+            lines.append((line, [piece]))
+    return [(line, b"".join(pieces)) for line, pieces in lines]
+
+
+def _is_comment(part: bytes) -> bool:
+    return part.lstrip(b" \t")[:1] in _COMMENT_BYTES
+
+
+def _is_continued(part: bytes) -> bool:
+    return (len(part) - len(part.rstrip(b"\\"))) % 2 == 1
 
 
 def _split(data: bytes) -> list[bytes]:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from synod.config.dropins import scan
 from synod.config.finding import CODES
 from synod.config.specifiers import Host
-from synod.config.verify.files import generator_run, is_section_typo
+from synod.config.verify.files import generator_run
 from synod.config.verify.linter import errors, has_errors, ungated_errors, verify
 from tests.config.units import load_units
 
@@ -465,20 +465,6 @@ def test_files_that_are_none(tmp_path, name):
     (tmp_path / "notes.txt").write_text("x")
     (finding,) = verify(tmp_path, [tmp_path / name])
     assert finding.code == "unreadable"
-
-
-@pytest.mark.parametrize(
-    "name", ["X-Synd", "Synod", "X-synod", "x-synod", " X-Synod ", "X_Synod", "XSynod", "X-Snyod"]
-)
-def test_section_typos(name):
-    assert is_section_typo(name)
-
-
-@pytest.mark.parametrize(
-    "name", ["X-Synod", "Unit", "Service", "Socket", "X-Sync", "X-Fleet", "X-Container", "Install"]
-)
-def test_other_sections(name):
-    assert not is_section_typo(name)
 
 
 texts = st.text(alphabet="[]=\n \\#%XSynodAfterRequsINC-.@1a\0", max_size=120)

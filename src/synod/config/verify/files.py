@@ -4,15 +4,16 @@
 import difflib
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.config.dropins import UnitIndex
-from synod.config.finding import Finding, finding
+from synod.config.finding import Finding, Severity, finding
 from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.specifiers import Host
-from synod.early.gating import SECTION
+from synod.early.gating import HEADER, flaws, header_line, is_own_unit
 from synod.early.paths import DROPIN, UNITS_FILE
 from synod.early.unit_names import UNIT_TYPES
 from synod.early.unit_search import is_generated
@@ -23,88 +24,13 @@ _UNITS_FILE: Final = f"run/systemd/generator/{UNITS_FILE}"
 _BACKUP: Final = re.compile(r"\.conf(?![a-z])|\.(bak|disabled|off|old|orig)$|~$")
 """Found in the name of a drop-in that was set aside on purpose, such as a.conf.dpkg-old or a.bak."""
 
-_OURS: Final = (
-    "Address",
-    "ColocateWith",
-    "SeparateFrom",
-    "Nodes",
-    "AvoidNodes",
-    "Where",
-    "Prefer",
-    "Instances",
-    "Stickiness",
-    "Priority",
-    "FailureLimit",
-    "FailureExpireSec",
-    "RogueCopy",
-    "DependencyTimeoutSec",
-    "RequiresAny",
-    "AfterAny",
-    "StopAfter",
-    "Serialize",
-    "Uses",
-    "Spread",
-    "PreferWith",
-    "PreferApart",
-    "Manage",
-    "Failback",
-    "FailbackDelaySec",
-    "Ticket",
-    "LossPolicy",
-    "Influence",
-    "OnUnitFailure",
-    "OnStopFailure",
-    "OnNodeShutdown",
-    "MoveMode",
-    "OnQuorumLoss",
-    "AllowOverlap",
-    "HealthCheck",
-    "HealthCheckIntervalSec",
-    "HealthCheckTimeoutSec",
-    "HealthCheckThreshold",
-    "HealthCheckRise",
-    "NodeCheck",
-    "KillMountUsers",
-    "StayWithData",
-    "FailureRetry",
-)
-"""The keys of [X-Synod] that systemd does not have in [Unit], [Service] or [Install]."""
 
-
-def section_typos(unit: LoadedUnit) -> Iterator[Finding]:
-    """Report section headers that look like a misspelled [X-Synod]."""
-    hint = f"did you mean [{SECTION}]?"
-    for file in unit.files:
-        typos = [
-            (head.line, f"[{head.name[:80]}] is ignored")
-            for head in file.headers
-            if is_section_typo(head.name)
-        ]
-        typos += [(one.line, one.message) for one in file.problems if one.header.startswith(f"[{SECTION}")]
-        for line, message in typos:
-            yield finding("section-typo", message, file=file.path, line=line, unit=unit.name, hint=hint)
-
-
-def is_section_typo(name: str) -> bool:
-    """Return whether a section name was probably meant to be X-Synod."""
-    if name == SECTION:
-        return False
-    bare = name.strip().casefold().replace("_", "-")
-    if bare in ("x-synod", "synod", "xsynod", "x-synodd", "x-synod-unit"):
-        return True
-    return len(name) <= len(SECTION) + 2 and difflib.SequenceMatcher(None, bare, "x-synod").ratio() > 0.8
-
-
-def misplaced_keys(unit: LoadedUnit) -> Iterator[Finding]:
-    """Report keys of [X-Synod] that appear in one of systemd's sections."""
-    for file in unit.files:
-        for found in file.assignments:
-            if found.section in ("Unit", "Service", "Install") and found.key in _OURS:
-                message = f"[{found.section}] {found.key}= is ignored"
-                hint = f"write it in [{SECTION}]"
-                yield finding(
-                    "misplaced-key", message, file=file.path, line=found.line, unit=unit.name, hint=hint
-                )
+def misplaced_priority(unit: LoadedUnit) -> Iterator[Finding]:
+    """Warn of Priority= in a wrong section. Too many other programs have that key for it to close a gate."""
+    for section in ("Unit", "Service", "Install") if unit.annotation else ():
+        for file, found in unit.assignments(section, "Priority"):
+            message, hint = f"[{section}] Priority= is ignored", f"write it in {HEADER}"
+            yield finding("no-effect", message, file=file.path, line=found.line, unit=unit.name, hint=hint)
 
 
 def gate_removed(unit: LoadedUnit) -> Iterator[Finding]:
@@ -168,37 +94,47 @@ def type_wide(index: UnitIndex) -> Iterator[Finding]:
             continue
         paths = [Path(directory, f"{stem}.d", file) for directory, files in places.items() for file in files]
         for file in parse_unit(None, paths, unit=UnitName(f"all.{stem}")).files:
-            for header in file.headers:
-                if header.name == SECTION:
-                    message = f"[X-Synod] cannot be given to all units of type {stem}"
-                    hint = "use a drop-in for each unit"
-                    yield finding("type-wide", message, file=file.path, line=header.line, hint=hint)
+            if line := header_line(file) or next((flaw.line for flaw in flaws(file)), 0):
+                message = f"[X-Synod] cannot be given to all units of type {stem}"
+                hint = "use a drop-in for each unit"
+                yield finding("type-wide", message, file=file.path, line=line, hint=hint)
 
 
-def ignored_files(index: UnitIndex) -> Iterator[Finding]:
-    """Report annotations in files that systemd ignores because of their names."""
+def ignored_files(index: UnitIndex, host: Host) -> Iterator[Finding]:
+    """Report annotations in files that systemd ignores because of their names.
+
+    That is an error of the intended unit if it has no other annotation, and so could run everywhere.
+    """
     for place in index.unread:
         for path in sorted(place.glob("*.conf")) if place.is_dir() else (place,):
-            hint = right_name(path)
+            name, hint = intended(path)
             if not hint or not path.is_file():
                 continue
-            for file in parse_unit(None, [path], unit=UnitName("none.service")).files:
-                line = next((header.line for header in file.headers if header.name == SECTION), 0)
-                if line:
-                    message = "systemd does not read a file of this name"
-                    yield finding("ignored-file", message, file=str(path), line=line, hint=hint)
+            (file,) = parse_unit(None, [path], unit=UnitName("none.service")).files
+            if not (line := header_line(file)):
+                continue
+            message = "systemd does not read a file of this name"
+            found = finding("ignored-file", message, file=str(path), line=line, hint=hint)
+            # A file with problems is more likely a README.
+            if is_unit_name(name) and not is_own_unit(name) and not file.problems:
+                unit = load_unit(index, name, host)
+                if unit.fragment and not unit.annotation:
+                    found = replace(found, severity=Severity.ERROR, unit=unit.name)
+            yield found
 
 
-def right_name(path: Path) -> str:
-    """Return a hint with the file's probably intended name; empty for a backup or a hidden file."""
+def intended(path: Path) -> tuple[str, str]:
+    """Return the unit that a file is probably for, and a hint with its right name; no hint for a backup."""
     directory, stem = path.parent, path.parent.name.removesuffix(".d")
     if path.name.startswith("."):
-        return ""
+        return "", ""
     if directory.suffix != ".d":
-        return f"rename it to {_with_type(path.name)}" if _with_type(path.name) else ""
+        name = _with_type(path.name)
+        return name, name and f"rename it to {name}"
     if is_unit_name(stem) or stem in UNIT_TYPES:
-        return "" if _BACKUP.search(path.name) else f"rename it to {path.stem}.conf"
-    return f"rename its directory to {_with_type(stem)}.d" if _with_type(stem) else ""
+        return stem, "" if _BACKUP.search(path.name) else f"rename it to {path.stem}.conf"
+    name = _with_type(stem)
+    return name, name and f"rename its directory to {name}.d"
 
 
 def _with_type(name: str) -> str:

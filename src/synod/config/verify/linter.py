@@ -31,10 +31,9 @@ from synod.config.verify.files import (
     generated_units,
     generator_run,
     ignored_files,
-    misplaced_keys,
+    intended,
+    misplaced_priority,
     not_gated,
-    right_name,
-    section_typos,
     type_wide,
 )
 from synod.config.verify.graph import ordered_with
@@ -47,7 +46,6 @@ from synod.config.verify.secrets import exposed_secrets
 from synod.config.verify.settings import pausable, provider, settings
 from synod.config.verify.shared_disks import shared_disk
 from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
-from synod.config.verify.tickets import missing_tickets
 from synod.config.verify.triggers import not_enabled, triggers
 from synod.config.verify.view import SAMPLE_INSTANCE, View, at_annotation
 from synod.early.paths import DROPIN
@@ -104,7 +102,7 @@ def verify(
     if stop_usec is not None:
         findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))
     if files is None:
-        findings += (*_confined(type_wide(index)), *_confined(ignored_files(index)))
+        findings += (*_confined(type_wide(index)), *_confined(ignored_files(index, host)))
         findings += _not_gated(index, host, run) or ()
         if needs_watchdog:
             findings += _confined(pausable(view, virtualization))
@@ -139,7 +137,7 @@ def ungated_errors(index: UnitIndex, host: Host, run: int | None) -> dict[UnitNa
     ``run`` is the generator_run() from before the index was made.
     """
     found = _not_gated(index, host, run)
-    return None if found is None else _first_errors(found)
+    return None if found is None else _first_errors([*found, *_confined(ignored_files(index, host))])
 
 
 def _first_errors(found: Sequence[Finding]) -> dict[UnitName, Finding]:
@@ -179,8 +177,7 @@ def _view(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) ->
         named.setdefault(mention.value, []).append((unit, mention.key))
         pairs.setdefault(mention.key, []).append((unit, mention.value))
     pairs["Address"] = [(unit.name, name) for unit in units.values() for name in addresses_of(unit)]
-    has_tickets = any(any(unit.annotation.of("Ticket")) for unit in units.values() if unit.annotation)
-    return View(units=units, index=index, host=host, named=named, pairs=pairs, has_tickets=has_tickets)
+    return View(units=units, index=index, host=host, named=named, pairs=pairs)
 
 
 def load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
@@ -246,7 +243,7 @@ def _insert(
     stem = path.parent.name.removesuffix(".d") if is_dropin else path.name
     if not is_unit_name(stem):
         message = "neither a unit file nor a drop-in of a unit"
-        findings.append(finding("unreadable", message, file=str(path), hint=right_name(path)))
+        findings.append(finding("unreadable", message, file=str(path), hint=intended(path)[1]))
         return
     parts = split_name(stem)
     name = f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}" if parts.instance == "" else stem
@@ -267,7 +264,6 @@ def _insert(
 def _check_strictly(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     """Run the checks that can find an error, except that for cycles. They need only the annotated units."""
     yield from unit.findings
-    yield from section_typos(unit)
     yield from resource(view, unit)
     annotation = unit.annotation
     if annotation is not None:
@@ -281,7 +277,7 @@ def _check_strictly(view: View, unit: LoadedUnit) -> Iterator[Finding]:
 def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     """Yield all findings for a unit, except cycles."""
     yield from _check_strictly(view, unit)
-    yield from misplaced_keys(unit)
+    yield from misplaced_priority(unit)
     yield from unsupported_agent(unit)
     yield from exposed_secrets(unit)
     annotation = unit.annotation
@@ -291,7 +287,6 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
             hint = view.similar(unit.name)
             yield at_annotation(annotation, "no-fragment", message, hint=hint)
         yield from edges(view, unit, annotation)
-        yield from missing_tickets(view, annotation)
         yield from loose_services(view, unit)
         yield from provider(view, unit)
         yield from not_enabled(view, unit)

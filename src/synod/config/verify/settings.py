@@ -5,11 +5,12 @@ Source: systemd.unit(5), systemd.service(5), systemd.socket(5).
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName
 from synod.config.annotation import Annotation
-from synod.config.finding import Finding
+from synod.config.finding import Finding, Severity
 from synod.config.load import LoadedUnit, load_unit
 from synod.config.verify.stop import endings
 from synod.config.verify.view import View, at_annotation, at_assignment
@@ -38,7 +39,7 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
 
 
 def _fstab_entry(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Warn of an entry that ``mount -a`` or ``swapon -a`` would activate. Neither program asks systemd."""
+    """Report an entry that ``mount -a`` or ``swapon -a`` would activate. Neither program asks systemd."""
     stem, _, kind = unit.name.rpartition(".")
     if unit.value("Unit", "SourcePath") != "/etc/fstab":
         return
@@ -47,7 +48,9 @@ def _fstab_entry(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterat
     section, program = ("Swap", "swapon") if kind == "swap" else ("Mount", "mount")
     if "noauto" not in unit.value(section, "Options").split(","):
         message = f"'{program} -a' would activate this unit on a node that has no grant for it"
-        yield at_annotation(annotation, "fstab-auto", message, hint="add the option noauto in /etc/fstab")
+        found = at_annotation(annotation, "fstab-auto", message, hint="add the option noauto in /etc/fstab")
+        is_disk = unit.value(section, "What").startswith("/dev/")  # a second mount damages only a disk
+        yield found if is_disk else replace(found, severity=Severity.WARNING)
 
 
 def pausable(view: View, virtualization: str) -> Iterator[Finding]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
-from synod.config.verify.view import View, at_annotation, at_mention
+from synod.config.verify.view import View, at_mention
 from synod.model.attributes import INFINITY, TICKET_PREFIX
 from synod.model.spec import NEGATION, UnitSpec
 
@@ -33,18 +33,3 @@ def ticket_rules(view: View, unit: LoadedUnit, annotation: Annotation, spec: Uni
         if preference.score != -INFINITY and all(name.startswith(TICKET_PREFIX) for name in names):
             message = f"Prefer={preference} favors no node; write {preference.term}&NODE:SCORE"
             yield at_mention(mention, unit, "no-effect", message)
-
-
-def missing_tickets(view: View, annotation: Annotation) -> Iterator[Finding]:
-    """Report each ticket that a unit needs only through its providers. The deadman ignores such a unit."""
-    if annotation.spec is None or not view.has_tickets:
-        return
-    queue, seen, named = [annotation.spec], {annotation.unit}, set(annotation.spec.tickets)
-    for spec in queue:
-        for name in sorted(set(spec.tickets) - named):
-            named.add(name)
-            message = f"needs the ticket '{name}' only through {spec.unit}, and could run at two sites"
-            yield at_annotation(annotation, "missing-ticket", message, hint=f"add Ticket={name}")
-        providers = {*spec.requires, *spec.requisite, *spec.binds_to}.intersection(spec.after) - seen
-        seen |= providers
-        queue += filter(None, map(view.spec, sorted(providers)))

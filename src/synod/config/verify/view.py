@@ -30,8 +30,6 @@ class View:
     """Unit -> (unit, key) for each annotation that names it."""
     pairs: Mapping[str, Sequence[tuple[UnitName, str]]]
     """Key -> (annotated unit, named unit) for each use of the key."""
-    has_tickets: bool = False
-    """Whether any annotation has Ticket=."""
 
     @property
     def node(self) -> str:

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The unit files that the generator sees, and the units that a file may affect."""
 
-from synod.early.gating import SECTION, STORAGE_TYPES
+from synod.early.gating import HEADER, STORAGE_TYPES, flaws, has_clue
 from synod.early.paths import MEMBER
 from synod.early.unit_names import UNIT_TYPES, instantiate, is_template, split_name, template_of
 from synod.early.unit_search import SEARCH_PATH, UnitSearch, is_generated, read_file, read_host, read_lines
 from synod.early.unit_syntax import IniFile, parse
 
-TAG = f"[{SECTION}]".encode()
+TAG = HEADER.encode()
 STORAGE_SUFFIXES = tuple("." + kind for kind in STORAGE_TYPES)
 
 
@@ -32,7 +32,7 @@ class Tree(UnitSearch):
         self.problems: list[str] = []
         self.contents: dict[str, bytes] = {}
         self.tagged: dict[str, str] = {}
-        """Name or stem -> path, for the files that contain TAG."""
+        """Name or stem -> path, for the files that contain TAG, or are meant to."""
         self.attached: dict[str, str] = {}
         """Name or stem -> path, for the files that may make their unit a part of another."""
         self.has_gated_storage = False
@@ -109,7 +109,8 @@ class Tree(UnitSearch):
             self.problem(path, 0, "", str(error.strerror))
             return None
         # The operator "in" is slower than find(), because it first tries its operand as a number.
-        is_tagged, is_storage = data.find(TAG) >= 0, name.endswith(STORAGE_SUFFIXES)
+        is_tagged = data.find(TAG) >= 0 or (has_clue(data) and bool(flaws(self.parse(path))))
+        is_storage = name.endswith(STORAGE_SUFFIXES)
         is_tied = data.find(b"PartOf") >= 0 or data.find(b"BindsTo") >= 0
         if is_tagged:
             self.tagged[name] = path

@@ -52,7 +52,6 @@ def test_names_that_do_not_exist_are_reported_and_installed(
 ) -> None:
     (root / "usr/bin").mkdir(parents=True)
     (root / "usr/bin/curl").touch()
-    replace(Paths(root=root), {"a.service.d/later.conf": b"[X-Synod]\nKeyOfLaterVersion=1\n"})
     keys = "Nodes=node1 nod2\nHealthCheck=crul -f\nFailureRetry=yes\nX-Own=1\n"
     agent.answers(about_to_move(), final())
     ran = synodctl("apply", write(root, "a.service", f"{SERVICE}[X-Synod]\n{keys}"))

@@ -39,10 +39,10 @@ def test_an_error_is_exit_1_and_one_line_with_its_place(root: Path, synodctl: Sy
 
 
 def test_a_warning_is_exit_0(root: Path, synodctl: Synodctl) -> None:
-    file = write(root / "etc/systemd/system/db.service", f"{SERVICE}[X-Synod]\nInstance=1\n")
+    file = write(root / "etc/systemd/system/db.service", f"{SERVICE}[X-Synod]\nLossPolicy=stop\n")
     ran = synodctl("verify")
     assert ran.status == 0
-    assert ran.out.startswith(f"{file}:6: warning: unknown-key: db.service: ")
+    assert ran.out.startswith(f"{file}:6: warning: no-effect: db.service: ")
 
 
 def test_a_member_warns_of_a_stop_that_may_outlast_its_lease(root: Path, synodctl: Synodctl) -> None:

@@ -145,9 +145,8 @@ def _source_of(service: Path) -> str:
 def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     """Return the warnings of ``synodctl verify`` for unit files. Raises ConfigError with the first error.
 
-    An unknown key in one of these files is an error too. In an installed file it remains a warning: the
-    unit may be running, and the key may be one of a later version. The same holds for an address that no
-    node could add, and for units that would wait for each other.
+    An address that no node could add, and units that would wait for each other, are errors in these files
+    too. In an installed file they remain warnings, because the cause may pass.
     """
     for path in files:
         if not path.stat().st_size and path.suffix != ".conf":
@@ -159,7 +158,7 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     findings = verify(root, files, extra_check=check, programs=here.root, networks=cache(_networks))
     given = {str(path.absolute()) for path in files}
     for found in findings:
-        if found.code in ("unknown-key", "unknown-network", "wait-cycle") and found.file in given:
+        if found.code in ("unknown-network", "wait-cycle") and found.file in given:
             raise ConfigError(f"{replace(found, severity=Severity.ERROR)}; nothing was installed")
         if found.severity is Severity.ERROR:
             raise ConfigError(f"{found}; nothing was installed")
