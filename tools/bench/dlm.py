@@ -67,6 +67,7 @@ def _measure(options: argparse.Namespace) -> int:
     }
     with boot(f"dlm{os.getpid()}", kernel=True, **image) as cluster:
         cluster.wait_sec = _WAIT_SEC
+        cluster.pretend_physical()
         cluster.ok("node1", "mkfs.gfs2", "-O", "-t", "test:bench", "-j", str(len(NODES)), _DISK)
         for system, set_up in (PEER, _set_up_corosync), (OURS, _set_up_synod):
             prepare = set_up(cluster)

@@ -36,6 +36,7 @@ from synod.lab.process import LabError
 from synod.model.snapshot import decode_state
 from synod.model.state import ClusterState
 
+DETECT_VIRT: Final = "/usr/local/bin/systemd-detect-virt"
 NODES: Final = ("node1", "node2", "node3")
 UNIT_DIRECTORY: Final = "/etc/systemd/system"
 FAST_LEASE_SEC: Final = 5
@@ -206,12 +207,23 @@ class Cluster:
 
     def pause(self, nodes: Sequence[str], seconds: float) -> None:
         """Freeze machines. Their traffic is dropped too, because the kernel of a container keeps running."""
-        with self.isolated(nodes), contextlib.ExitStack() as stack:
+        with self.isolated(nodes), self.paused(nodes):
+            time.sleep(seconds)
+
+    @contextlib.contextmanager
+    def paused(self, nodes: Sequence[str]) -> Iterator[None]:
+        """Freeze the processes of machines for the time of a block. That includes a kernel of their own."""
+        with contextlib.ExitStack() as stack:
             for node in nodes:
                 group = self.lab.machine(node).group
                 cgroup.freeze(group, is_frozen=True)
                 stack.callback(cgroup.freeze, group, is_frozen=False)
-            time.sleep(seconds)
+            yield
+
+    def pretend_physical(self) -> None:
+        """Hide from the next agents that nodes with their own kernels are virtual machines."""
+        script = 'printf "#!/bin/sh\\necho none\\n" >"$1"; chmod +x "$1"; sync -f "$1"'
+        self.everywhere("sh", "-ec", script, "sh", DETECT_VIRT)
 
     def bus(self, node: str) -> str:
         """Return the process id of the message bus, whichever implementation runs."""

@@ -15,7 +15,7 @@ _EXAMPLE: Final = EXAMPLES / "gfs2"
 
 
 def install(cluster: Cluster) -> None:
-    """Form the cluster, and mount the file system on all nodes."""
+    """Form the cluster, and mount the file system on all nodes. Their leases are a proof."""
 
     def copy(node: str) -> None:
         for file in _EXAMPLE.iterdir():
@@ -23,6 +23,7 @@ def install(cluster: Cluster) -> None:
 
     cluster.wait_sec = WAIT_SEC
     at_once(copy)
+    cluster.pretend_physical()
     follow(cluster, "Form the cluster")
     cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
     follow(cluster, "Create the file system", "Install", "Start")

@@ -30,6 +30,8 @@ _LUNS: Final = {"/dev/disk/by-id/scsi-data-disk": DATA_LUN, "/dev/disk/by-id/scs
 def form_pair(machines: Cluster, method: str) -> Cluster:
     """Return the pair, once each node can fence the other. ``method`` is a key of METHODS."""
     pair = connect(machines)
+    if method == "sbd":  # it frees no data of a virtual machine
+        pair.pretend_physical()
     follow(pair, "Form the pair", METHODS[method], "Watch the disk")
     wait_ready(pair)
     return pair

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness import gfs2
-from harness.cluster import NODES, Cluster
+from harness.cluster import DETECT_VIRT, NODES, Cluster
 from synod.lab.kernel import SHARED_DISKS
 from tests.nodes.labs import needs
 
@@ -124,6 +124,24 @@ def test_the_locks_and_the_data_of_a_lost_node_pass_on_when_it_is_off(shared: Cl
     assert shared.ok("node2", "cat", f"{FILE}.data") == fault
     shared.power_on()
     gfs2.wait_mounted(shared)
+
+
+def test_the_locks_of_a_paused_virtual_machine_wait_for_a_real_proof(shared: Cluster) -> None:
+    shared.ok("node1", "sh", "-ec", f"rm {DETECT_VIRT}; systemctl restart synod.service")
+    shared.wait(lambda: "virtual machine node1" in str(shared.status()["warnings"]), "status warns")
+    if free(shared, "node2"):
+        hold(shared, "node1")
+    with shared.paused(["node1"]):
+        shared.wait(lambda: shared.states()["node1"] == "lost", "node1 is lost")
+        waiter = shared.begin("node2", "flock", FILE, "true")
+        shared.stays(lambda: waiter.poll() is None, "the lock is not free", 20)
+    shared.cut_power("node1")
+    shared.run("node2", "synodctl", "confirm-off", "node1", "--yes")
+    assert shared.finish(waiter)[0] == 0
+    shared.power_on()
+    gfs2.wait_mounted(shared)
+    shared.pretend_physical()
+    shared.ok("node1", "systemctl", "restart", "synod.service")
 
 
 def test_a_shutdown_leaves_in_order(shared: Cluster) -> None:

@@ -48,10 +48,14 @@ def is_down(machine: Machine, unit: UnitName) -> bool:
     return machine.services.show(unit).active in DOWN_STATES
 
 
+def was_paused(machine: Machine) -> bool:
+    """Whether a virtual machine is paused, or has not had the time to learn what it has missed."""
+    return 0 < machine.paused_until > machine.clock.now - NEWS_USEC
+
+
 def may_outlast_lease(machine: Machine, unit: UnitName) -> bool:
     """Whether a pause excuses a second copy of a unit. It never does for data (docs/safety.md, 3.5)."""
-    is_recent = 0 < machine.paused_until > machine.clock.now - NEWS_USEC
-    return is_recent and not may_have_disk(unit)
+    return was_paused(machine) and not may_have_disk(unit)
 
 
 def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:

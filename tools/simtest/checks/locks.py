@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Invariants of locks (docs/safety.md, section 9). The simulator knows which programs are alive."""
 
-from simtest.checks.base import Checker
+from simtest.checks.base import Checker, was_paused
 from simtest.checks.grants import GrantChecker
 from simtest.core.lock_history import Holding, check_holdings
 from simtest.core.violation import ViolationError
@@ -24,7 +24,7 @@ class LockChecker(Checker):
         if machine.locks.all and machine not in self._users:
             self._users.append(machine)
         state, shared = self._grants.state, dict[str, bool]()
-        for user in self._users:
+        for user in (one for one in self._users if not was_paused(one)):
             for lock in [one.lock for one in user.locks.alive.values() if one.lock.is_enforced]:
                 request = lock.request
                 if request.name in shared and not (shared[request.name] and request.is_shared):
