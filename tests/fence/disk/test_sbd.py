@@ -87,6 +87,24 @@ def test_a_majority_of_marked_disks_gives_a_proof_after_msgwait(method: Sbd, new
     assert list(map(slot, disks)) == ["reset", "reset", "clear"]
 
 
+@pytest.mark.parametrize("sector", [512, 4096])
+def test_a_fencing_needs_few_requests(method: Sbd, new_disks: Disks, sector: int) -> None:
+    """On a distant disk, each takes tens of milliseconds. One "sbd list" makes more than 255."""
+    (disk,) = new_disks(1, sector)
+    chosen, counters = prepare([disk], marked=1), Path("/sys/block", Path(disk).name, "stat")
+    before = int(counters.read_text().split()[0])
+    method.locate(chosen, TARGET, 20)
+    method.fence(chosen, TARGET)
+    assert int(counters.read_text().split()[0]) - before < 255
+    assert slot(disk) == "reset"
+
+
+def test_a_disk_that_has_lost_its_header_is_not_taken_for_unmarked(method: Sbd, new_disks: Disks) -> None:
+    (disk,) = new_disks(1)
+    with pytest.raises(SynodError, match="has lost its sbd header"):
+        method.read(disk)
+
+
 @pytest.mark.parametrize(
     ("count", "marked", "boot", "listed"),
     [(1, 0, TARGET.id, 1), (1, 1, "boot-0", 1), (3, 1, TARGET.id, 3), (3, 3, TARGET.id, 1)],
@@ -182,6 +200,7 @@ def test_a_node_reads_a_message_in_its_slot(
     watch(method, disk)
     with monkeypatch.context() as patch:
         patch.setenv("PATH", "/nonexistent")  # an unchanged slot needs no program
+        patch.delattr("fcntl.ioctl")  # the numbers of its requests differ between architectures
         assert method.read(disk) is Reading.MARKED
     send(disk, message, "administrator")
     assert method.read(disk) is Reading.FENCED

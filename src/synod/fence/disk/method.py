@@ -137,6 +137,11 @@ def fenced_itself() -> RefusedError:
     return RefusedError("another node has fenced this one first")
 
 
+def no_answer(disk: str) -> TimedOutError:
+    """Return the error for a disk that hangs."""
+    return TimedOutError(f"{disk} does not answer; check the path to the disk")
+
+
 def begin(argv: Sequence[str], package: str) -> subprocess.Popen[str]:
     """Start a program in a process group of its own. Raises NoSuchObjectError if it is not installed."""
     try:
@@ -154,11 +159,11 @@ def begin(argv: Sequence[str], package: str) -> subprocess.Popen[str]:
         raise NoSuchObjectError(f"{argv[0]} is not installed; try: apt install {package}") from None
 
 
-def finish(child: subprocess.Popen[str], disk: str) -> tuple[int, str]:
-    """Return a program's exit status and output. Raises TimedOutError after COMMAND_SEC."""
+def finish(child: subprocess.Popen[str], disk: str, limit_sec: float = COMMAND_SEC) -> tuple[int, str]:
+    """Return a program's exit status and output. Raises TimedOutError after the limit."""
     try:
-        output, _ = child.communicate(timeout=COMMAND_SEC)
+        output, _ = child.communicate(timeout=limit_sec)
     except subprocess.TimeoutExpired:
         child.kill()  # no wait: it may be stuck in the kernel
-        raise TimedOutError(f"{disk} does not answer; check the path to the disk") from None
+        raise no_answer(disk) from None
     return child.returncode, output

@@ -4,13 +4,13 @@
 The mark is the sender of the slot's message: the node sends itself "clear", and a peer sends "reset" with
 the same sender. It includes the number of disks, so that both count the same majority.
 
-The daemon of sbd is not used. Without Pacemaker, it resets every node that loses the disks.
+The daemon of sbd is not used. Without Pacemaker, it resets every node that loses the disks. Nor is
+"sbd list": it makes a request for each of the 255 slots, which takes seconds on a distant disk.
 
 "sbd message" succeeds even if its write fails (tools/findings/sbd-message-ignores-failed-write.sh). So a
 message counts from the moment at which it is read back, and must still be there after msgwait.
 """
 
-import fcntl
 import mmap
 import os
 import re
@@ -20,6 +20,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed, wait
+from contextlib import suppress
 from typing import Final, NamedTuple, TypeVar
 
 from synod.base.errors import ConfigError, RefusedError, StorageError, SynodError
@@ -32,8 +33,17 @@ _OTHERS_SEC: Final = 0.5
 _CLEAR, _RESET = "clear", "reset"
 _FATAL: Final = (_RESET, "off", "crashdump")
 """The messages that reset a node. An administrator may send any of them."""
-_BLKSSZGET: Final = 0x1268
-"""The ioctl(2) for the size of a disk's sectors."""
+_ALLOCATE_SEC: Final = 120.0
+"""The limit on "sbd allocate", which reads all slots one by one."""
+
+# A disk has a sector with the header, and for each slot one with its name and one with its message.
+_HEADER: Final = struct.Struct("!9sBxxI")
+"""The signature with the version, the number of slots, and the size of a sector."""
+_SIGNATURE: Final = b"SBD_SBD_\x02"
+_RECORD: Final = struct.Struct("B63s")
+"""Either sector of a slot: whether it is in use and its node, or its message and the sender."""
+_MESSAGES: Final = dict(enumerate((_CLEAR, "test", _RESET, "off", "exit", "crashdump")))
+_SECTOR_BYTES_MAX: Final = 1 << 16
 
 T = TypeVar("T")
 
@@ -62,7 +72,7 @@ def read_timeouts(disk: str) -> Timeouts:
         blank = method.finish(method.begin(("blkid", "--probe", disk), "util-linux"), disk)
         if (kind := re.search(r'TYPE="(.*?)"', blank[1])) is not None:
             raise ConfigError(f"{disk} has no sbd header, but holds {kind[1]}; sbd needs a disk of its own")
-        _require_readable(disk)
+        _read(disk, 0, _SECTOR_BYTES_MAX)
         raise ConfigError(f"{disk} has no sbd header; if the disk is unused, run: sbd -d {disk} create")
     times = Timeouts(*(int(found[name]) for name in Timeouts._fields))
     watchdog = max(times.watchdog, method.WATCHDOG_SEC_RANGE[0])
@@ -81,8 +91,8 @@ class Sbd:
         self._me = Boot(node="", id="")
         self._mark = ""
         self._watchdog_sec = 0
-        self._mailboxes: dict[str, tuple[int, bytes]] = {}
-        """For each disk that has had the mark: the number of the slot, and its sector at that time."""
+        self._slots: dict[str, tuple[_Slot, int]] = {}
+        """For each disk that has had the mark: the slot at that time, and the size of a sector."""
 
     def check(self, settings: Settings) -> None:
         """Require a majority of the disks, with equal timeouts."""
@@ -99,17 +109,17 @@ class Sbd:
         return self._watchdog_sec
 
     def read(self, disk: str) -> Reading:
-        """Read this node's slot. "sbd list" reads all 255, so it runs only if the slot has changed."""
-        node, known = self._me.node, self._mailboxes.get(disk)
-        if known is not None and _read_mailbox(disk, known[0]) == known[1]:
-            return Reading.MARKED
-        slot = _Table(disk)[node]
+        """Read this node's slot, and the whole table only if that has changed."""
+        if (known := self._slots.get(disk)) is not None:
+            slot, sector_bytes = known
+            if _parse_slot(slot.number, _read_mailbox(disk, slot.number, sector_bytes)) == slot:
+                return Reading.MARKED
+        table = _Table(disk)
+        slot = table[self._me.node]
         if slot.message in _FATAL and (known is not None or slot.sender == self._mark):
             return Reading.FENCED
         if (slot.message, slot.sender) == (_CLEAR, self._mark):
-            sector = _read_mailbox(disk, slot.number)
-            if self._mark.encode() in sector and _Table(disk)[node] == slot:
-                self._mailboxes[disk] = slot.number, sector
+            self._slots[disk] = slot, table.sector_bytes
             return Reading.MARKED
         return Reading.UNMARKED
 
@@ -119,7 +129,7 @@ class Sbd:
         if read_timeouts(disk).watchdog < self._watchdog_sec:
             raise ConfigError(f"the timeouts of {disk} have changed; reboot this node")
         if _Table(disk)[node].number < 0:
-            _run(disk, "allocate", node)
+            _run(disk, "allocate", node, limit_sec=_ALLOCATE_SEC)
         _send([disk], node, _CLEAR, self._mark, 1)
 
     def locate(self, settings: Settings, target: Boot, limit_sec: int) -> int:
@@ -167,45 +177,55 @@ def _majority(disks: Sequence[str]) -> int:
     return len(disks) // 2 + 1
 
 
-def _run(disk: str, *arguments: str) -> tuple[int, str]:
+def _run(disk: str, *arguments: str, limit_sec: float = method.COMMAND_SEC) -> tuple[int, str]:
     method.require_disk(disk)
-    return method.finish(method.begin(("sbd", "-R", "-d", disk, *arguments), "sbd"), disk)
-
-
-def _require_readable(disk: str) -> None:
-    argv = ("dd", f"if={disk}", "of=/dev/null", "iflag=direct", "bs=4k", "count=1")
-    if method.finish(method.begin(argv, "coreutils"), disk)[0] != 0:
-        raise StorageError(f"{disk} cannot be read; check the path to the disk")
+    return method.finish(method.begin(("sbd", "-R", "-d", disk, *arguments), "sbd"), disk, limit_sec)
 
 
 class _Table:
-    """The slots of a disk."""
+    """The slots of a disk, read with two requests."""
 
     def __init__(self, disk: str) -> None:
-        status, output = _run(disk, "list")
-        if status != 0:
-            raise StorageError(f"{disk} cannot be read; check the path to the disk")
-        rows = [line.split("\t") for line in output.splitlines()]
-        self._slots = {
-            row[1].lower(): _Slot(int(row[0]), *row[2:])
-            for row in rows
-            if len(row[1:]) == len(_Slot._fields)
-        }
+        signature, count, size = _HEADER.unpack_from(_read(disk, 0, _SECTOR_BYTES_MAX))
+        if signature != _SIGNATURE or not _RECORD.size <= size <= _SECTOR_BYTES_MAX:
+            raise StorageError(f"{disk} has lost its sbd header; see: fencectl verify")
+        self.sector_bytes: Final[int] = size
+        self._slots: dict[str, _Slot] = {}
+        data = memoryview(_read(disk, size, 2 * count * size))
+        for number in range(count):
+            is_used, node = _parse_record(data[2 * number * size :])
+            if is_used:  # sbd writes to the first slot of a name
+                self._slots.setdefault(node.lower(), _parse_slot(number, data[(2 * number + 1) * size :]))
 
     def __getitem__(self, node: str) -> _Slot:
         """Return a node's slot, with the number -1 if it has none. Like sbd, ignore the case of its name."""
         return self._slots.get(node.lower(), _Slot())
 
 
-def _read_mailbox(disk: str, number: int) -> bytes:
-    """Return the sector with a slot's message, which follows the header and the sector with its name."""
-    try:
-        with open(os.open(disk, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file:  # noqa: PTH123
-            (size,) = struct.unpack("i", fcntl.ioctl(file, _BLKSSZGET, bytes(4)))
-            with mmap.mmap(-1, size) as sector:  # O_DIRECT needs aligned memory
-                return sector[: os.preadv(file.fileno(), [sector], (2 + 2 * number) * size)]
-    except OSError:
-        raise StorageError(f"{disk} cannot be read; check the path to the disk") from None
+def _parse_record(sector: bytes | memoryview) -> tuple[int, str]:
+    number, name = _RECORD.unpack_from(sector)
+    return number, name.partition(b"\0")[0].decode(errors="replace")
+
+
+def _parse_slot(number: int, mailbox: bytes | memoryview) -> _Slot:
+    code, sender = _parse_record(mailbox)
+    return _Slot(number, _MESSAGES.get(code, ""), sender)
+
+
+def _read_mailbox(disk: str, number: int, sector_bytes: int = 512) -> bytes:
+    return _read(disk, (2 + 2 * number) * sector_bytes, sector_bytes)
+
+
+def _read(disk: str, offset: int, length: int) -> bytes:
+    """Read past the page cache. It may hang with the disk."""
+    with (
+        suppress(OSError),
+        open(os.open(disk, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file,  # noqa: PTH123
+        mmap.mmap(-1, length) as aligned,
+    ):
+        if os.preadv(file.fileno(), [aligned], offset) == length:
+            return aligned[:]
+    raise StorageError(f"{disk} cannot be read; check the path to the disk")
 
 
 def _each(
@@ -219,9 +239,10 @@ def _each(
     futures = {disk: pool.submit(read, disk) for disk in disks}
     pool.shutdown(wait=False)
     answers = 0
-    for future in as_completed(futures.values()):
-        if (answers := answers + (future.exception() is None)) >= needed:
-            break
+    with suppress(TimeoutError):
+        for future in as_completed(futures.values(), method.COMMAND_SEC):
+            if (answers := answers + (future.exception() is None)) >= needed:
+                break
     wait(futures.values(), timeout=_OTHERS_SEC)
     results, errors = {}, []
     for disk, future in futures.items():
@@ -230,7 +251,7 @@ def _each(
         except SynodError as error:
             errors.append(error)
         except TimeoutError:
-            continue
+            errors.append(method.no_answer(disk))
     return results, errors
 
 
