@@ -21,6 +21,22 @@ def bed(module_lab: Cluster) -> Iterator[Bed]:
         yield made
 
 
+def test_a_reboot_that_may_leave_units_running_ends_in_a_reset(bed: Bed) -> None:
+    """PID 1 would take a watchdog that was closed, and give it ten minutes."""
+    (_, idle), pair = bed.roles(), bed.pair
+    hook = "/usr/lib/systemd/system-shutdown/slow"
+    pair.ok(idle, "install", "-D", "/dev/stdin", hook, stdin="#!/bin/sh\nsleep 60\n")
+    pair.ok(idle, "systemctl", "stop", "synod.service")
+    pair.run(idle, "systemctl", "reboot", "--no-block")
+    pair.wait(lambda: not pair.lab.is_on(idle), f"{idle} is reset")
+    console = (pair.lab.machine(idle).disk / "console.log").read_text(errors="replace")
+    last_boot = console.rpartition("Linux version")[2]
+    assert "softdog: Initiating system reboot" in last_boot, last_boot[-2000:]
+    assert "watchdog did not stop" not in last_boot
+    bed.roles()
+    pair.ok(idle, "sh", "-c", f"rm -f {hook}; sync")
+
+
 def test_a_disk_is_refused_with_the_command_that_corrects_it(bed: Bed) -> None:
     (node, _), pair = bed.roles(), bed.pair
     disk, file = SHARED_DISKS[0], "/etc/synod/fence.d/spare.fence"

@@ -2,7 +2,9 @@
 """synod-fence-disk.service: watches the disks for this node, and answers the fence agents (agents.py).
 
 The main thread pings the watchdog. Each request has a thread of its own, because any command may hang with
-its disk. If the process ends for any other reason than a complete shutdown, the watchdog resets the machine.
+its disk. Only after a complete shutdown does the process disarm the watchdog and exit. Otherwise it keeps
+the device open until the reset: the kernel pings a device that is closed, and at the end of a reboot, PID 1
+takes a free device and gives it the ten minutes of RebootWatchdogSec=.
 """
 
 import json
@@ -18,7 +20,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 from synod.base.errors import ConfigError, RefusedError, StorageError, SynodError, UsageError
 from synod.base.exits import ExitStatus
@@ -55,6 +57,9 @@ OFF_SEC: Final = float(MARGIN_SEC)
 UNFENCING_SEC: Final = 30.0
 """How long exclusive units wait for a disk that is missing. The node then runs without this device."""
 
+_DISARMED: Final = " disarmed"
+"""Follows the boot in the file disk-armed after a complete shutdown."""
+
 _logger: Final = logging.getLogger(__name__)
 
 
@@ -77,7 +82,7 @@ class Service:
     # This node
 
     def run(self) -> None:
-        """Watch until the service is stopped, or this node is fenced."""
+        """Watch until the service is stopped. Returns only if the watchdog does not run."""
         self._notifier.status(self._problem)
         pause = 0.0
         while self._watching is None:
@@ -87,18 +92,20 @@ class Service:
             if (admitted := self._admitted()) is not None:
                 pause = self._try_arming(*admitted)
         watcher, watchdog = self._watching
-        while not watcher.fenced.wait(PING_SEC):
-            if watcher.may_ping:
-                watchdog.ping()
-            if watcher.is_marked:
-                self._settle()
-            self._warn(_describe_unread(watcher))
-            if self.stopped.is_set():
-                self._stop(watchdog)
-                return
-        watchdog.set_timeout(1)
-        _logger.critical("This node is fenced. Resetting the machine.")
-        self.stopped.wait()  # some drivers stop when their device is closed
+        try:
+            while not watcher.fenced.wait(PING_SEC):
+                if watcher.may_ping:
+                    watchdog.ping()
+                if watcher.is_marked:
+                    self._settle()
+                self._warn(_describe_unread(watcher))
+                if self.stopped.is_set():
+                    self._stop(watchdog)
+                    return
+        except Exception:
+            _logger.exception("Cannot watch the disks after an internal error.")
+            _reset(watchdog, "This node does not watch its disks.")
+        _reset(watchdog, "This node is fenced.")
 
     def _renewed_at(self) -> float:
         with suppress(OSError, ValueError):
@@ -114,12 +121,14 @@ class Service:
 
     def _try_arming(self, node: NodeName, boot: str) -> float:
         """Return the pause before the next try."""
-        if self._give_up.ident is None:
+        # Before systemd 256 a soft-reboot keeps the boot, whose old mark would still give a proof.
+        may_run_unwatched = self._armed().removesuffix(_DISARMED) != boot
+        if may_run_unwatched and self._give_up.ident is None:
             self._give_up.start()
         try:
             self._arm(node, boot)
         except SynodError as error:
-            if isinstance(error, ConfigError | RefusedError):
+            if may_run_unwatched and isinstance(error, ConfigError | RefusedError):
                 self._settle()  # waiting will not help
             if str(error) != self._problem:
                 _logger.warning("Other nodes cannot fence this one through a disk, retrying: %s", error)
@@ -136,9 +145,8 @@ class Service:
             read_settings(read_options(device.options)),
         )
         method.check(settings)
-        with suppress(FileNotFoundError):
-            if self._paths.fence_disk_armed.read_text(encoding="utf-8") == boot:
-                raise RefusedError(f"{UNIT} has ended while it watched the disks; reboot this node")
+        if self._armed() == boot:
+            raise RefusedError(f"{UNIT} has ended while it watched the disks; reboot this node")
         if self._admitted() is None:  # the check may have taken long
             return
         require_free(settings.watchdog)
@@ -181,14 +189,20 @@ class Service:
         with suppress(OSError):
             self._paths.fence_disk_settled.touch()
 
+    def _armed(self) -> str:
+        with suppress(FileNotFoundError):
+            return self._paths.fence_disk_armed.read_text(encoding="utf-8")
+        return ""
+
     def _stop(self, watchdog: Watchdog) -> None:
-        """Disarm only if that keeps every later proof true."""
+        """Disarm if that keeps every later proof true, and otherwise reset the machine."""
         argv = ("systemctl", "is-system-running")
         state = subprocess.run(argv, capture_output=True, text=True, check=False).stdout.strip()
-        if state == "stopping" and not self._paths.may_run_units.exists():
-            watchdog.disarm()
-        else:
-            _logger.critical("Exclusive units may still run, so the watchdog will reset the machine.")
+        if state != "stopping" or self._paths.may_run_units.exists():
+            _reset(watchdog, "Exclusive units may still run.")
+        watchdog.disarm()
+        with suppress(OSError):
+            self._paths.fence_disk_armed.write_text(self._armed() + _DISARMED, encoding="utf-8")
 
     # Other nodes
 
@@ -227,6 +241,13 @@ class Service:
         method.fence(settings, target)
         self._ended_at[key] = time.monotonic()
         return 0
+
+
+def _reset(watchdog: Watchdog, reason: str) -> NoReturn:
+    watchdog.set_timeout(1)  # if the driver refuses that, the present timeout runs out
+    _logger.critical("%s Resetting the machine.", reason)
+    while True:
+        time.sleep(PING_SEC)
 
 
 def _describe_unread(watcher: Watcher) -> str:
