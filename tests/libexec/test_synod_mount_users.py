@@ -110,6 +110,16 @@ def test_without_consent_the_record_stays_and_names_the_holder(play: Play, kind:
     assert outcome["problem"].startswith("the file system of /dev/loop")
 
 
+def test_a_lazy_unmount_of_btrfs_costs_only_its_user(play: Play, tmp_path: Path) -> None:
+    """stat(2) shows another device than mountinfo does."""
+    subprocess.run((ROOT / "tools/host-setup", "btrfs-progs"), check=True)
+    os.truncate(tmp_path / "disk", 120 << 20)
+    mount = "losetup -c $DISK; mkfs.btrfs -fq $DISK >&2; mount $DISK 'a b'"
+    children = {**BYSTANDERS, "holder": ("", "btrfs -q subvolume create 'a b/sub'; exec 3>'a b/sub/f'")}
+    outcome = play(mount=mount, children=children, unmount="umount -l 'a b'")
+    assert (outcome["survivors"], outcome["problem"]) == (list(BYSTANDERS), None)
+
+
 def test_a_namespace_that_has_only_inherited_the_mount_keeps_its_processes(play: Play) -> None:
     outcome = play(children={"idle": (PRIVATE, ":")})
     assert outcome == {"survivors": ["idle"], "problem": None, "is_mounted": False}

@@ -11,11 +11,12 @@ The caller must be root and have a single thread. Source: mount_namespaces(7), s
 import posix
 
 from synod.early.mount_table import Mount, read_table, read_text, top_mount
-from synod.early.system_calls import setns, umount2
+from synod.early.system_calls import inotify_watch, setns, umount2
 
 NAMED_MAX = 5
 _CLONE_NEWNS = 0x20000
 _MNT_DETACH, _UMOUNT_NOFOLLOW = 2, 8
+_MINOR_BITS = 20
 _OWN = "/proc/self/ns/mnt"
 _EXITED = (FileNotFoundError, ProcessLookupError)
 
@@ -187,10 +188,23 @@ def _mapped_files(pid: int, devices: set[str]) -> list[str]:
     return [f"/proc/{pid}/map_files/{span}" for span in spans.values()]
 
 
-def device_of(link: str) -> str:
-    """Return MAJOR:MINOR of a file's file system, or "" if the file has been closed or cannot be read."""
+def is_on(link: str, mount: Mount) -> bool:
+    """Return whether a file is on a mount's file system; False if it has been closed or cannot be read."""
     try:
         number = posix.stat(link).st_dev
+        major, minor = posix.major(number), posix.minor(number)
+        if mount.type == "btrfs" and not major:
+            major, minor = _superblock_device(link)
     except OSError:
-        return ""
-    return f"{posix.major(number)}:{posix.minor(number)}"
+        return False
+    return f"{major}:{minor}" == mount.device
+
+
+def _superblock_device(link: str) -> tuple[int, int]:
+    """Return the device that mountinfo shows for a file. stat(2) has another for each subvolume of btrfs."""
+    fd = inotify_watch(link.encode())
+    try:
+        number = read_text(f"/proc/self/fdinfo/{fd}").partition(" sdev:")[2].partition(" ")[0]
+    finally:
+        posix.close(fd)
+    return divmod(int(number, 16), 1 << _MINOR_BITS)

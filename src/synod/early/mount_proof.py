@@ -21,7 +21,7 @@ import sys
 import time
 
 from synod.early import in_use
-from synod.early.mount_holders import Holders, Namespace, device_of, namespaces, open_files, other_pids
+from synod.early.mount_holders import Holders, Namespace, is_on, namespaces, open_files, other_pids
 from synod.early.mount_table import (
     DISK,
     EARLIER,
@@ -96,7 +96,7 @@ class FileSystem:
         def is_user(pid: int) -> bool:
             for link, mount_id in open_files(pid, devices).items():
                 is_detached = (self.is_whole or mount_id == self._mount.id) and mount_id not in attached
-                if mount_id in ids or (is_detached and device_of(link) in devices):
+                if mount_id in ids or (is_detached and is_on(link, self._mount)):
                     return True
             return False
 

@@ -15,6 +15,7 @@ from _signal import SIGPIPE, SIGXFSZ  # type: ignore[import-not-found]
 
 _MFD_CLOEXEC, _MFD_ALLOW_SEALING = 1, 2
 _F_ADD_SEALS = 1033
+_IN_DELETE_SELF = 0x400
 _ALL_SEALS = 0x1 | 0x2 | 0x4 | 0x8  # F_SEAL_SEAL, F_SEAL_SHRINK, F_SEAL_GROW, F_SEAL_WRITE
 _POSIX_SPAWN_SETSIGDEF, _POSIX_SPAWN_SETSID = 0x04, 0x80
 _Opaque = ctypes.c_uint64 * 64
@@ -69,6 +70,17 @@ def setns(namespace: int, kind: int) -> None:
 def umount2(path: bytes, flags: int) -> None:
     """Unmount the top mount on a path."""
     _checked(_libc.umount2(_c_string(path), flags))
+
+
+def inotify_watch(path: bytes) -> int:
+    """Return an inotify descriptor that watches for the removal of a file."""
+    fd = _checked(_libc.inotify_init1(posix.O_CLOEXEC))
+    try:
+        _checked(_libc.inotify_add_watch(fd, _c_string(path), _IN_DELETE_SELF))
+    except OSError:
+        posix.close(fd)
+        raise
+    return fd
 
 
 def spawn_in_session(argv: list[bytes], environment: list[bytes], output: int) -> int:
