@@ -197,6 +197,13 @@ async def test_a_host_name_is_refused_as_the_address_of_a_node(tmp_path: Path) -
     assert not files.keys.exists()
 
 
+def test_a_new_cluster_has_a_name_that_gfs2_takes(tmp_path: Path) -> None:
+    files = MembershipFiles(Paths(root=tmp_path))
+    with pytest.raises(UsageError, match="use up to 32 letters"):
+        found(files, "c" * 33, B, "192.0.2.1", 8470, "embedded")
+    assert found(files, "c" * 32, B, "192.0.2.1", 8470, "embedded").cluster == "c" * 32
+
+
 def test_a_node_is_referred_to_the_administrators_that_are_most_likely_to_answer() -> None:
     roles = [RequestedRole.SATELLITE, RequestedRole.WITNESS, *[RequestedRole.AUTOMATIC] * 98]
     members = [

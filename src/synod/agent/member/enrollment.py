@@ -50,7 +50,8 @@ from synod.net.keychain import FOUNDED, new_ring, remove_ring, save_ring
 from synod.net.keys import TlsIdentity, load_authority, load_identity, save_authority_key, save_identity
 from synod.net.tokens import hash_secret, is_token_id, is_token_secret, parse_token
 
-CLUSTER_NAME_LENGTH_MAX: Final = 40
+CLUSTER_NAME_LENGTH_MAX: Final = 32
+"""For a new cluster. mkfs.gfs2 takes no longer name, and a cluster cannot be renamed."""
 PENALTY_SEC: Final = 1.0
 """The delay before a request is refused.
 
@@ -86,7 +87,8 @@ def found(
 ) -> Membership:
     """Create and save the keys of a new cluster. The caller must save the returned membership."""
     if not is_node_name(cluster) or len(cluster) > CLUSTER_NAME_LENGTH_MAX:
-        raise UsageError(f"'{cluster}' is not a cluster name; use letters, digits and hyphens")
+        hint = f"use up to {CLUSTER_NAME_LENGTH_MAX} letters, digits and hyphens"
+        raise UsageError(f"'{cluster}' is not a cluster name; {hint}")
     address = _address_list(address)
     authority = create_authority(cluster)
     key = create_keys(files, authority, node, address)
