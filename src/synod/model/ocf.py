@@ -63,7 +63,7 @@ class ReportCopy:
     trouble: str
     """A problem that an administrator has to solve, as a line for ``synodctl status``; or ""."""
     is_unconfirmed: bool = False
-    """Whether the copy was attached without its peer, and nothing on it shows that it has all writes."""
+    """Whether nothing shows that the copy has all writes: it has not met its peer, or lacks the handlers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -41,7 +41,7 @@ def command_of(saved: Saved, run: Run, runner_pid: int) -> tuple[list[str], dict
         "OCF_RESKEY_CRM_meta_interval": str(run.interval_usec // USEC_PER_MSEC),
     }
     argv = [saved.program, run.action]
-    if saved.wrapper and run.action in ("start", "monitor") and not run.is_ending:
+    if saved.wrapper and run.action in ("start", "monitor", "promote") and not run.is_ending:
         argv = [saved.wrapper, run.action, saved.program]
     return argv, environment
 

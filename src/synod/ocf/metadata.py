@@ -36,7 +36,7 @@ class MetadataCheck:
         self._known: dict[str, Metadata | str] = {}
 
     def __call__(self, unit: LoadedUnit) -> Iterator[Finding]:
-        """Yield the warnings for a unit; none unless it is a resource with a valid [X-OCF] section."""
+        """Yield the findings for a unit; none unless it is a resource with a valid [X-OCF] section."""
         resource = parse_resource(unit.name, unit.files)[0] if is_resource(unit.name) else None
         if resource is None:
             return
@@ -98,10 +98,10 @@ def _drbd_settings(unit: str, resource: Resource) -> Iterator[Finding]:
     try:
         lines = drbd.missing_settings() if drbd.name else ""
     except SynodError as error:
-        yield resource.agent.finding(unit, "drbd-handlers", f"cannot check the handlers of DRBD: {error}")
+        yield resource.agent.finding(unit, "resource-agent", f"cannot check the handlers of DRBD: {error}")
         return
     if lines:
-        message = f"a failover of the DRBD resource '{drbd.name}' can lose acknowledged writes"
+        message = f"the DRBD resource '{drbd.name}' is not promoted, because a failover could lose writes"
         hint = f"set this for it in {drbd.file}, and run 'drbdadm adjust {drbd.name}': {lines}"
         yield resource.agent.finding(unit, "drbd-handlers", message, hint)
 

@@ -44,7 +44,7 @@ class Saved:
     clone_max: int = 0
     """The number of instances at the start, or 0 if the resource is no clone."""
     wrapper: str = ""
-    """A program that runs start and monitor for ``program``, with checks of its own; or ""."""
+    """A program that runs start, monitor and promote for ``program``, with checks of its own; or ""."""
     is_confined: bool = False
     """Whether the runner has other namespaces than PID 1, so that only its own unit can run the actions."""
 

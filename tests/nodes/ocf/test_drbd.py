@@ -147,6 +147,29 @@ def test_a_bad_backing_device_is_named(module_lab: Cluster) -> None:
     wait_mirrored(cluster)
 
 
+def test_a_node_without_the_handlers_is_not_promoted_and_a_primary_stays(module_lab: Cluster) -> None:
+    cluster = module_lab
+    invocation = cluster.invocation("node1", ROLE)
+    for node in PAIR:
+        cluster.lab.write(node, FILE, CONFIGURATION % "")
+        sh(cluster, node, "drbdadm adjust r0")
+    for node in PAIR:
+        wait_warning(cluster, f"'r0' on '{node}' lacks the settings")
+    assert cluster.run("node3", "synodctl", "move", "--wait", ROLE).returncode != 0
+    assert (primaries(cluster), cluster.invocation("node1", ROLE)) == (["node1"], invocation)
+
+    # The files alone do not change the kernel's policy.
+    for node in PAIR:
+        cluster.lab.write(node, FILE, CONFIGURATION % LINES)
+    cluster.ok("node3", "synodctl", "stop", "--wait", ROLE)
+    cluster.ok("node3", "synodctl", "start", ROLE)
+    wait_no_node(cluster, "node1: [^;]*the handlers")
+    sh(cluster, "node1", "drbdadm adjust r0")
+    wait_primary(cluster, "node1")
+    sh(cluster, "node2", "drbdadm adjust r0")
+    cluster.wait(lambda: "lacks the settings" not in str(cluster.status()["warnings"]), "no warning", poll=1)
+
+
 def test_writes_wait_for_the_quorum(module_lab: Cluster) -> None:
     """In a pause the node outlasts its lease, so the test need not race with that."""
     cluster = module_lab

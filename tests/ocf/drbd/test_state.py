@@ -12,7 +12,7 @@ EVENTS = """exists resource name:r0 role:{} suspended:no
 exists connection name:r0 peer-node-id:0 conn-name:peer connection:{} role:Secondary
 exists device name:r0 volume:0 minor:0 disk:UpToDate
 exists peer-device name:r0 conn-name:peer volume:0 replication:Established peer-disk:UpToDate
-exists device name:r0 volume:1 minor:1 disk:{}
+exists device name:r0 volume:1 minor:7 disk:{}
 exists peer-device name:r0 conn-name:peer volume:1 replication:Established peer-disk:{} resync-suspended:no
 exists -
 """
@@ -65,7 +65,15 @@ def test_a_resource_that_is_down_proves_nothing():
 
 
 @pytest.mark.parametrize(
-    ("reason", "is_frozen"), [("fencing", True), ("user", False), ("user,fencing", False)]
+    ("reasons", "is_frozen", "may_resume"),
+    [
+        ("no", False, False),
+        ("fencing", True, True),
+        ("user", False, False),
+        ("user,fencing", True, False),
+        ("no-data,fencing", True, False),
+    ],
 )
-def test_io_that_an_administrator_has_suspended_is_not_resumed(reason, is_frozen):
-    assert parse_events(f"exists resource name:r0 role:Primary suspended:{reason}\n").is_frozen is is_frozen
+def test_io_is_resumed_only_if_it_waits_for_nothing_but_the_handler(reasons, is_frozen, may_resume):
+    state = parse_events(f"exists resource name:r0 role:Primary suspended:{reasons}\n")
+    assert (state.is_frozen, state.may_resume) == (is_frozen, may_resume)

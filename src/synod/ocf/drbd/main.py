@@ -3,7 +3,7 @@
 
 Usage:
     synod-drbd fence-peer|unfence-peer|split-brain   DRBD's handlers; DRBD_RESOURCE names the resource
-    synod-drbd start|monitor PROGRAM                 run that action of the resource agent PROGRAM
+    synod-drbd start|monitor|promote PROGRAM         run that action of the resource agent PROGRAM
 
 The handlers react at once. Each monitor compares the kernel's state with the marks again, so that nothing
 stays wrong or frozen after a handler has failed, or where DRBD calls none.
@@ -53,7 +53,7 @@ def main() -> int:
     paths = Paths.from_environment()
     try:
         match sys.argv[1:]:
-            case ["start" | "monitor" as action, program]:
+            case ["start" | "monitor" | "promote" as action, program]:
                 copy = Copy(
                     os.environ.get("OCF_RESOURCE_INSTANCE", ""), Drbd.of(os.environ, _PARAMETER), paths
                 )
@@ -136,6 +136,9 @@ class Copy:
 
     def run_action(self, program: str, action: str) -> int:
         """Run an action of the resource agent, with the checks around it, and return its exit code."""
+        if action == "promote":  # the last report, which keeps such a copy from being ready, may be old
+            is_protected = self.drbd.is_protected()
+            return _run(program, action) if is_protected else _failed(GENERIC_ERROR, self._unprotected())
         try:
             volumes = self.drbd.volumes()
         except SynodError:
@@ -144,7 +147,7 @@ class Copy:
             with suppress(SynodError):
                 self._report(volumes, trouble)
             return _failed(GENERIC_ERROR, trouble)
-        code = subprocess.run([program, action], check=False).returncode
+        code = _run(program, action)
         if code in (SUCCESS, PROMOTED):
             try:
                 self.reconcile(volumes)
@@ -152,7 +155,7 @@ class Copy:
                 return _failed(FAILED_PROMOTED, str(error))
             except (SynodError, OSError):
                 pass  # the instance itself is healthy, and the next monitor tries again
-        return code if code >= 0 else GENERIC_ERROR
+        return code
 
     def _device_trouble(self, volumes: tuple[Volume, ...]) -> str:
         node = saved.node_name(self._paths)
@@ -165,7 +168,11 @@ class Copy:
         """Make the marks agree with the kernel, and let frozen I/O continue if that is safe."""
         with self._locked():
             state = self.drbd.state()
-            known = self._report(volumes, self._trouble(volumes, state), is_unconfirmed=state.is_unconfirmed)
+            is_protected = self.drbd.is_protected()
+            # Without the handlers, the peer may write alone at any time. A running primary keeps its role.
+            is_unconfirmed = state.is_unconfirmed or not (is_protected or state.is_primary)
+            trouble = self._trouble(volumes, state) or ("" if is_protected else self._unprotected())
+            known = self._report(volumes, trouble, is_unconfirmed=is_unconfirmed)
             # The order matters: a fence-peer handler that begins after this look changes the serial number.
             state = self.drbd.state()
             is_first = state.is_primary and not known["serial"]
@@ -173,7 +180,7 @@ class Copy:
             # If the only current copy has lost its disk after a resynchronization, it passes its mark on.
             may_vouch = state.is_complete or known["is_current"]
             if state.is_frozen:
-                self._thaw()
+                self._thaw(state)
             elif self._split_brain.exists():
                 if not state.is_connected:
                     self._mark(Mark.SPLIT_BRAIN)
@@ -183,12 +190,13 @@ class Copy:
             elif state.proof is Mark.STALE and (is_mirrored or is_first):
                 self._mark(Mark.STALE)
 
-    def _thaw(self) -> None:
+    def _thaw(self, state: State) -> None:
         try:
             self._continue_alone()
         except RefusedError as error:
             raise _FrozenError(f"writes to '{self.drbd.name}' cannot continue: {error}") from None
-        self.drbd.resume()
+        if state.may_resume:
+            self.drbd.resume()
 
     def _trouble(self, volumes: tuple[Volume, ...], state: State) -> str:
         node, name = saved.node_name(self._paths), self.drbd.name
@@ -200,12 +208,14 @@ class Copy:
                 f"the DRBD resource '{name}' on '{node}' does not try to connect; see 'journalctl -k' "
                 f"there, remove the cause, and run: drbdadm connect {name}"
             )
-        if self.drbd.missing_settings():
-            return (
-                f"drbd.conf on '{node}' lacks settings, so a failover of '{name}' can lose writes; "
-                "run 'synodctl verify' there"
-            )
         return ""
+
+    def _unprotected(self) -> str:
+        node, name = saved.node_name(self._paths), self.drbd.name
+        return (
+            f"the DRBD resource '{name}' on '{node}' lacks the settings that prevent lost writes, and is "
+            f"not promoted; run 'synodctl verify' there, add the lines, and run: drbdadm adjust {name}"
+        )
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
@@ -244,6 +254,11 @@ class Copy:
 
 class _FrozenError(SynodError):
     """The primary's I/O is frozen, and the log does not let it continue."""
+
+
+def _run(program: str, action: str) -> int:
+    code = subprocess.run([program, action], check=False).returncode
+    return code if code >= 0 else GENERIC_ERROR
 
 
 def _failed(code: int, reason: str) -> int:

@@ -20,17 +20,27 @@ _BEHIND: Final = ("Diskless", "Failed", "Inconsistent", "Outdated")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class State:
-    """Each tuple but the last has an item for each volume. The defaults mean "not configured"."""
+    """Each tuple but ``ahead`` has an item for each volume. The defaults mean "not configured"."""
 
     is_primary: bool = False
-    is_frozen: bool = False
-    """Whether I/O waits for the fence-peer handler."""
+    suspensions: frozenset[str] = frozenset()
+    """The reasons for which I/O is held back."""
     connection: str = "StandAlone"
-    minors: tuple[str, ...] = ()
+    volumes: tuple[str, ...] = ()
     disks: tuple[str, ...] = ()
     peer_disks: tuple[str, ...] = ()
     ahead: tuple[str, ...] = ()
-    """The minors of the Consistent disks that have continued without their peers; see is_ahead()."""
+    """The volumes of the Consistent disks that have continued without their peers; see is_ahead()."""
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether I/O waits for the fence-peer handler."""
+        return "fencing" in self.suspensions
+
+    @property
+    def may_resume(self) -> bool:
+        """Whether I/O waits for nothing else. "resume-io" would also end an administrator's suspension."""
+        return self.suspensions == {"fencing"}
 
     @property
     def is_connected(self) -> bool:
@@ -40,8 +50,8 @@ class State:
     @property
     def is_complete(self) -> bool:
         """Whether no disk of this node can have failed while the peer's disk took further writes."""
-        volumes = zip(self.minors, self.disks, strict=True)
-        return all(disk == UP_TO_DATE or minor in self.ahead for minor, disk in volumes)
+        volumes = zip(self.volumes, self.disks, strict=True)
+        return all(disk == UP_TO_DATE or volume in self.ahead for volume, disk in volumes)
 
     @property
     def is_unconfirmed(self) -> bool:
@@ -60,7 +70,7 @@ class State:
 
 
 def is_ahead(identifiers: str) -> bool:
-    """Return whether the output of ``drbdsetup get-gi MINOR`` has a bitmap UUID, which is its second field.
+    """Return whether the output of ``drbdadm get-gi`` has a bitmap UUID, which is its second field.
 
     A disk gets one when a primary continues without the other disk, and loses it by a resynchronization.
     """
@@ -75,9 +85,9 @@ def parse_events(text: str) -> State:
             found.setdefault((words[1], key), []).append(value)
     return State(
         is_primary=found.get(("resource", "role")) == ["Primary"],
-        is_frozen=found.get(("resource", "suspended")) == ["fencing"],
+        suspensions=frozenset(",".join(found.get(("resource", "suspended"), ["no"])).split(",")) - {"no"},
         connection=" ".join(found.get(("connection", "connection"), [State().connection])),
-        minors=tuple(found.get(("device", "minor"), ())),
+        volumes=tuple(found.get(("device", "volume"), ())),
         disks=tuple(found.get(("device", "disk"), ())),
         peer_disks=tuple(found.get(("peer-device", "peer-disk"), ())),
     )

@@ -3,6 +3,7 @@
 
 import errno
 import os
+import re
 import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -37,10 +38,10 @@ class Drbd:
     def state(self) -> State:
         """Ask the kernel."""
         state = parse_events(_output("drbdsetup", "events2", "--now", self.name))
-        alone = [minor for minor, disk in zip(state.minors, state.disks, strict=True) if disk == CONSISTENT]
-        return replace(
-            state, ahead=tuple(one for one in alone if is_ahead(_output("drbdsetup", "get-gi", one)))
-        )
+        alone = [one for one, disk in zip(state.volumes, state.disks, strict=True) if disk == CONSISTENT]
+        # The arguments of "drbdsetup get-gi" differ between DRBD 8.4 and 9.
+        ahead = (one for one in alone if is_ahead(self._admin("get-gi", f"{self.name}/{one}")))
+        return replace(state, ahead=tuple(ahead))
 
     def resume(self) -> None:
         """Let frozen I/O continue."""
@@ -53,6 +54,12 @@ class Drbd:
             Volume(device=device, backing=path, size_bytes=_size(path))
             for device, path in zip(devices, backing, strict=False)
         )
+
+    def is_protected(self) -> bool:
+        """Return whether both drbd.conf and the running resource have the settings of synod-drbd(8)."""
+        shown = _output("drbdsetup", "show", self.name)
+        is_applied = FENCING in shown and not re.search(r"\bprotocol\s+[AB];", shown)
+        return is_applied and not self.missing_settings()
 
     def missing_settings(self) -> str:
         """Return the lines that the resource lacks, or "". Dry runs show the effective settings."""
