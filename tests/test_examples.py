@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Each folder of examples/ has a test on nodes. This check needs none, so that ``make check`` runs it."""
+"""The checks of examples/ that need no nodes, so that ``make check`` runs them."""
+
+import re
 
 from faults.storage.recipes import RECIPES
 from harness.examples.pairs import PAIRS
@@ -22,3 +24,9 @@ def test_every_example_has_a_test() -> None:
     }
     elsewhere = {*PAIRS, *(recipe.name for recipe in RECIPES)}  # test_pairs.py and test_storage.py
     assert [name for name in names if f"test_{name}" not in tests and name not in elsewhere] == []
+
+
+def test_no_example_has_a_fixed_password() -> None:
+    fixed = re.compile(r"""(?:requirepass |masterauth |password(?:=|: )|PASSWORD |:replicator:)["']?\w+""")
+    files = [path for path in (ROOT / "examples").rglob("*") if path.is_file() and path.suffix != ".pyc"]
+    assert [(path.name, found) for path in files for found in fixed.findall(path.read_text())] == []

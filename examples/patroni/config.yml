@@ -3,10 +3,10 @@ scope: shop
 
 etcd3:
   hosts: node1:2379,node2:2379,node3:2379
-
-restapi:
-  listen: 0.0.0.0:8008
-  authentication: {username: patroni, password: secret}
+  protocol: https
+  cacert: /etc/patroni/etcd.crt
+  cert: /etc/patroni/etcd.crt
+  key: /etc/patroni/etcd.key
 
 bootstrap:
   dcs:
@@ -20,6 +20,7 @@ bootstrap:
     - encoding: UTF8
     - data-checksums
 
+# Keep this section last: make-secrets appends its passwords, and the section restapi.
 postgresql:
   # All addresses, so that the server accepts the floating address when that arrives.
   listen: 0.0.0.0:5433
@@ -28,9 +29,6 @@ postgresql:
   bin_dir: /usr/lib/postgresql/17/bin
   data_dir: /var/lib/postgresql/17/patroni
   pgpass: /var/lib/postgresql/patroni.pgpass
-  authentication:
-    superuser: {username: postgres, password: secret}
-    replication: {username: replicator, password: secret}
   parameters:
     unix_socket_directories: /run/postgresql
   pg_hba:

@@ -1,5 +1,6 @@
 -- SPDX-License-Identifier: LGPL-2.1-or-later
-CREATE USER replicator REPLICATION PASSWORD 'secret';
+\set password `grep -m 1 :5432:.:replicator: ~/.pgpass | cut -d : -f 5`
+CREATE USER replicator REPLICATION PASSWORD :'password';
 -- For pg_rewind.
 GRANT EXECUTE ON FUNCTION
     pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),

@@ -79,7 +79,7 @@ class Bed:
 def serving(pair: Cluster, method: str) -> Iterator[Bed]:
     recipe, disk = EXAMPLES / "iscsi-lvm", shared_disk.disk(pair)
     pair.ok("node1", "sh", "-ec", f"mkfs.ext4 -q -E root_owner=$(id -u redis):$(id -g redis) {disk}")
-    settings = (recipe / "durable.conf").read_text()
+    settings = re.sub(r"(?m)^include .*", "requirepass secret", (recipe / "durable.conf").read_text())
     pair.everywhere("sh", "-ec", "cat >>/etc/redis/redis.conf", stdin=settings)
     files = {for_lab(str(path.relative_to(recipe))): path for path in recipe.glob("*.d/*.conf")}
     units = {name: path.read_text() for name, path in files.items() if name.startswith((REDIS, ADDRESS))}

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod-ocf-promoted@.service with Debian's Stateful and pgsqlms. The examples cover pgsql and redis."""
+"""synod-ocf-promoted@.service with Debian's Stateful and pgsqlms. An example covers pgsql."""
 
 from collections.abc import Iterator
 

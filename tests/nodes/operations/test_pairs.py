@@ -21,11 +21,10 @@ from tests.nodes.labs import needs
 
 pytestmark = [
     pytest.mark.system,
-    needs(image="services", daemons=("postgresql", "redis-server")),
+    needs(image="services", daemons=("postgresql",)),
     needs(varying=("attributes", "runtime_attributes", "cluster_attributes")),
 ]
 
-SYNCHRONOUS = pytest.mark.parametrize("pair", [PLAIN.name, PGSQL.name], indirect=True)
 ONLY_PLAIN = pytest.mark.parametrize("pair", [PLAIN.name], indirect=True)
 CHOICE_SEC = 30
 """Longer than any of the examples needs to promote a server that has just started."""
@@ -36,7 +35,7 @@ def shop(module_lab: Cluster) -> Cluster:
     cluster = module_lab
     cluster.wait_sec = 90
     cluster.everywhere("systemctl", "mask", "--now", "apache2", "nginx")
-    cluster.ok("node3", "systemctl", "mask", "--now", PLAIN.server, "redis-server")
+    cluster.ok("node3", "systemctl", "mask", "--now", PLAIN.server)
     with following(cluster, read_blocks(EXAMPLES / "README.md")["The cluster"]) as run_next:
         run_next()
     cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
@@ -48,8 +47,7 @@ def pair(shop: Cluster, request: pytest.FixtureRequest) -> Iterator[Pair]:
     pair = PAIRS[request.param]
     pair.prepare(shop)
     pair.follow(shop, "Start")
-    if pair.is_postgresql:
-        pair.create_table(shop, pair.primary(shop))
+    pair.create_table(shop, pair.primary(shop))
     yield pair
     shop.repair()
     pair.follow(shop, "Stop")
@@ -108,11 +106,9 @@ def run(shop: Cluster, pair: Pair) -> Iterator[Run]:
         run = Run(shop, pair, client, probes, primary, PEER[primary])
         run.wait_primary(run.primary)
         run.wait_standby(run.standby)
-        replicated = client.writes()[0]
         yield run
         assert both_writable(*(probe.writes() for probe in probes.values())) == []
-        lost = client.lost()
-        assert lost == [] if pair.is_postgresql else replicated not in lost
+        assert client.lost() == []
 
 
 def test_switchover_and_back(shop: Cluster, pair: Pair, run: Run) -> None:
@@ -121,6 +117,18 @@ def test_switchover_and_back(shop: Cluster, pair: Pair, run: Run) -> None:
         run.wait_primary(node)
         run.rejoin(PEER[node])
     assert run.client.lost() == []
+
+
+def test_a_switchover_to_a_standby_that_is_cut_off_loses_nothing(
+    shop: Cluster, pair: Pair, run: Run
+) -> None:
+    """Both still reach the witness."""
+    shop.lab.cut(run.primary, run.standby)
+    run.client.next_write()
+    assert shop.run("node3", "synodctl", "move", "--wait", pair.role, timeout=shop.wait_sec).returncode != 0
+    shop.lab.heal()
+    run.wait_primary(run.primary)
+    run.wait_standby(run.standby)
 
 
 @ONLY_PLAIN
@@ -202,7 +210,6 @@ def test_a_stale_standby_is_not_promoted_after_both_reboot(shop: Cluster, pair: 
     assert alone not in run.client.lost()
 
 
-@SYNCHRONOUS
 def test_a_stale_standby_is_not_promoted_after_a_partition(shop: Cluster, pair: Pair, run: Run) -> None:
     """Unlike a reboot, a partition leaves the standby running, with the attributes that it had."""
     with shop.isolated([run.standby]):
@@ -211,7 +218,6 @@ def test_a_stale_standby_is_not_promoted_after_a_partition(shop: Cluster, pair: 
     check_that_the_standby_waits(shop, pair, run)
 
 
-@SYNCHRONOUS
 def test_a_synchronous_standby_is_promoted_after_both_reboot(shop: Cluster, run: Run) -> None:
     shop.cut_power(run.primary)
     shop.cut_power(run.standby)
@@ -222,9 +228,8 @@ def test_a_synchronous_standby_is_promoted_after_both_reboot(shop: Cluster, run:
 
 
 def test_crash_of_the_primary_server(shop: Cluster, pair: Pair, run: Run) -> None:
-    program = "postgres" if pair.is_postgresql else "redis-server"
     group = shop.property(run.primary, pair.server, "ControlGroup")
-    shop.ok(run.primary, "pkill", "-KILL", "--cgroup", group, "-x", program)
+    shop.ok(run.primary, "pkill", "-KILL", "--cgroup", group, "-x", "postgres")
     run.client.next_write()
     run.rejoin(PEER[pair.primary(shop)])
 

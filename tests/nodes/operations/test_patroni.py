@@ -91,3 +91,28 @@ def test_the_address_follows_a_switchover_and_a_power_loss(shop: Cluster) -> Non
     found = sorted(one for node in PEER for one in stays(node, shop.finish(monitors[node])[1], ends[node]))
     assert [one.node for one in found] == [first, second, first]
     assert all(earlier.end < later.begin for earlier, later in pairwise(found))
+
+
+def test_a_switchover_to_a_replica_that_is_cut_off_loses_nothing(shop: Cluster) -> None:
+    """Patroni may refuse it, or the primary may lose etcd and be replaced."""
+    shop.repair()
+    replica = synchronous_replica(shop)
+    with writing(shop, PATRONI.url()) as client:
+        client.next_write()
+        shop.lab.cut(*PEER)
+        client.next_write()
+        switchover = ("patronictl", "-c", "/etc/patroni/config.yml", "switchover", "--force")
+        shop.run(PEER[replica], *switchover, "--candidate", replica, timeout=shop.wait_sec)
+        shop.lab.heal()
+        synchronous_replica(shop)
+        client.next_write()
+        assert client.lost() == []
+
+
+def test_etcd_answers_only_a_client_with_the_key(shop: Cluster) -> None:
+    key = ("--cert", "/etc/etcd/etcd.crt", "--key", "/etc/etcd/etcd.key")
+    for port in (2379, 2380):
+        curl = ("curl", "--fail", "--silent", "--insecure", "--http1.1")
+        assert "etcdserver" in shop.ok("node3", *curl, *key, f"https://node3:{port}/version")
+        for scheme in ("http", "https"):
+            assert shop.run("node3", *curl, f"{scheme}://node3:{port}/version").returncode != 0

@@ -38,6 +38,22 @@ def test_a_restart_of_the_iscsi_login_takes_no_disk_from_under_a_file_system(rec
         assert play(bed, kind, has_namespace=False).problems == []
 
 
+def test_a_switchover_to_a_mirror_that_is_cut_off_loses_nothing() -> None:
+    (recipe,) = select(RECIPES, "redis-drbd", "recipe")
+    with installed(recipe, deb()) as bed:
+        bed.wait_redundant()
+        cluster, primary = bed.cluster, bed.server()
+        cluster.lab.cut(*SERVERS)
+        assert bed.serves(after=1)
+        assert cluster.run("node3", "synodctl", "move", "--wait", "redis-server.service").returncode != 0
+        assert (bed.serves(after=1), bed.server()) == (True, primary)
+        cluster.lab.heal()
+        bed.wait_redundant()
+        bed.follow("Switch over")
+        assert (bed.serves(after=1), bed.server() != primary) == (True, True)
+        assert {write.number for write in bed.writer.writes()} <= bed.stored()
+
+
 def test_an_nfs_lock_survives_a_second_client_that_reclaims_later() -> None:
     """It does not with delegations; see tools/findings/nfs-reclaim-with-delegation-loses-lock.sh."""
     (recipe,) = select(RECIPES, "nfs", "recipe")

@@ -50,6 +50,7 @@ def pair(module_lab: Cluster) -> Cluster:
     for node in pair.members:
         assert not pair.path(node, "/usr/lib/synod/synodd").exists()
         pair.path(node, COPY).mkdir()
+        pair.path(node, "/root/ipmi-password").write_text("secret\n")
         for file in pair.path(node, INSTALLED).iterdir():
             text = for_lab(file.read_text()) + (CIPHER if file.suffix == ".fence" else "")
             pair.path(node, f"{COPY}/{file.name}").write_text(text)
@@ -75,7 +76,8 @@ def power(pair: Cluster, simulators: Power) -> Power:
 
 
 def install_controllers(pair: Cluster) -> None:
-    pair.everywhere("install", "-m600", f"{COPY}/node1.fence", f"{COPY}/node2.fence", DEVICES)
+    with following(pair, SECTIONS["Install"][:1], COPY) as run_next:
+        run_next()
 
 
 def install_supplies(pair: Cluster, levels: str) -> None:
@@ -126,12 +128,20 @@ def test_postgresql(pair: Cluster, power: Power) -> None:
         with power.unreachable("node1"):
             assert "was not promoted" in refusal(pair, "node2", "pg-promote")
         replicate(pair, "node1", "node2", "one")
+        pair.ok("node1", "pg-synchronize", "off")
+        replicate(pair, "node1", "node2", "alone")
+        assert "may lack acknowledged" in refusal(pair, "node2", "pg-promote")
+        pair.ok("node1", "pg-synchronize", "on")
         assert power.changes == []
 
-        # The primary is cut off from its standby, but still runs.
+        # The primary is cut off from its standby, but still runs. It acknowledges nothing.
         pair.lab.cut("node1", "node2")
+        commit = pair.begin("node1", "runuser", "-u", "postgres", "--", "psql", "-c", "DROP TABLE alone")
+        waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+        pair.wait(lambda: sql(pair, "node1", waiting) == "1", "the commit waits", poll=1)
         run_next()
         assert pair.on() == ["node2"]
+        assert (pair.finish(commit)[0] != 0, sql(pair, "node2", "TABLE alone")) == (True, "7")
         assert sql(pair, "node2", "INSERT INTO one VALUES (8)") == "INSERT 0 1"
 
         # The old primary does not start, whether or not it reaches the new one.

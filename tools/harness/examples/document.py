@@ -3,7 +3,8 @@
 
 A command is an indented line with a prompt, such as ``node1,node2# systemctl stop db``. Consecutive commands
 form a block. Two things are replaced: the documentation network by the lab's, and TOKEN by the output of the
-previous command. The test performs the steps that the text gives in prose, such as switching a machine on.
+previous command. The nodes have no ssh, so tar does the work of scp. The test performs the steps that the
+text gives in prose, such as switching a machine on.
 """
 
 import contextlib
@@ -21,6 +22,7 @@ COPY: Final = "/root/examples"
 
 _TITLE: Final = re.compile(r"^(?:#+ (.+)|(\S.*)\n[-=]{3,})$", re.M)
 _BLOCK: Final = re.compile(r"(?:^ +[\w,]+# .+\n)+", re.M)
+_SCP: Final = re.compile(r"scp -pr? (\S+)/(\S+) (\w+):(\S+)")
 
 
 def for_lab(text: str) -> str:
@@ -56,8 +58,16 @@ def following(cluster: Cluster, blocks: list[str], directory: str = "/root") -> 
             nodes, _, command = line.strip().partition("# ")
             script = f"cd {directory}; {command.replace('TOKEN', output)}"
             for node in nodes.split(","):
+                if scp := _SCP.fullmatch(command):
+                    _copy(cluster, node, *scp.groups())
+                    continue
                 output = cluster.ok(node, "sh", "-ec", script, timeout=COMMAND_SEC)
         return output
 
     yield run_next
     assert pending == [], "the test does not run these commands"
+
+
+def _copy(cluster: Cluster, node: str, directory: str, name: str, target: str, destination: str) -> None:
+    archive = cluster.ok(node, "bash", "-o", "pipefail", "-c", f"tar -C {directory} -c {name} | base64")
+    cluster.ok(target, "sh", "-c", f"base64 -d | tar -C {destination} -xp --no-same-owner", stdin=archive)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The replicated databases of examples/, set up by the commands of their READMEs.
+"""The pairs of PostgreSQL in examples/, set up by the commands of their READMEs.
 
 ``Pair.prepare``, ``create_table`` and ``url`` also work on nodes without Synod, so a benchmark can give the
 same servers to Pacemaker.
@@ -35,7 +35,6 @@ class Pair:
     port: int
     candidate: tuple[str, str]
     """The name of an attribute, and a regular expression for its value on a standby that can take over."""
-    is_postgresql: bool = True
 
     def follow(self, cluster: Cluster, title: str, node2: str = "node2") -> None:
         """Run the commands of a section of the README. With ``node2="node1"``, the two names are swapped."""
@@ -61,8 +60,6 @@ class Pair:
         Commits of the latter do not wait for the standby, so they also reveal a primary that is cut off.
         """
         where = f"{host or self.address}:{self.port}"
-        if not self.is_postgresql:
-            return f"redis://:secret@{where}"
         options = "?options=-csynchronous_commit%3Doff" if host else ""
         return f"postgresql://client:secret@{where}/postgres{options}"
 
@@ -95,15 +92,6 @@ PGSQL: Final = Pair(
     5433,
     ("master-pg", "100"),
 )
-REDIS: Final = Pair(
-    "redis-ocf",
-    "synod-ocf@redis.service",
-    "synod-ocf-promoted@redis.service",
-    "10.77.0.105",
-    6379,
-    ("master-redis", r"\d+"),
-    is_postgresql=False,
-)
 PATRONI: Final = Pair(
     "patroni",
     "patroni.service",
@@ -113,4 +101,4 @@ PATRONI: Final = Pair(
     ("patroni-primary", "0"),
 )
 """Patroni chooses the primary, so the role is only the address. It is not one of ``PAIRS``."""
-PAIRS: Final = {pair.name: pair for pair in (PLAIN, PGSQL, REDIS)}
+PAIRS: Final = {pair.name: pair for pair in (PLAIN, PGSQL)}
