@@ -126,7 +126,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         "An exclusive unit from /etc/fstab lacks noauto, so mount -a or swapon -a bypasses its gate.",
     ),
     "nfs-locks": (
-        Severity.WARNING,
+        Severity.ERROR,
         "An exclusive nfs-server.service whose clients lose their locks when it moves.",
     ),
     "shared-disk": (
@@ -177,7 +177,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     "resource-parameter": (Severity.WARNING, "An OCF parameter is unknown, missing, or of the wrong type."),
     "resource-roles": (Severity.WARNING, "An OCF resource agent has roles, but is never promoted."),
     "exposed-secret": (Severity.WARNING, "All users can read a setting that may contain a password."),
-    "drbd-handlers": (Severity.WARNING, "A DRBD resource lacks the settings that prevent lost writes."),
+    "drbd-handlers": (Severity.ERROR, "A DRBD resource lacks the settings that prevent lost writes."),
     "bad-fence-device": (Severity.ERROR, "A fence device has an error, or could give a false proof."),
     "doubtful-fence-device": (Severity.WARNING, "A device has an ignored line, or cannot be checked."),
     "auxiliary-fence-device": (Severity.INFO, "A fence device does not replace the watchdog of its nodes."),
