@@ -792,7 +792,7 @@ def barred(spec: UnitSpec, node: NodeRow, ignored: Container[str] = ()) -> str:
             if condition.attribute.startswith(READY_PREFIX) and node.attribute(copy) not in (None, CURRENT):
                 return f"its copy may lack acknowledged writes ({copy}={node.attribute(copy)})"
             if condition.attribute.startswith(READY_PREFIX) and found == UNCONFIRMED:
-                return "its copy may lack acknowledged writes, and waits for its peer (see synod-drbd(8))"
+                return "its copy may lack writes, and waits for its peer or the handlers of synod-drbd(8)"
             known = "has no such attribute" if found is None else f"has {condition.attribute}={found}"
             return f"Where={condition}, and the node {known}"
     return ""

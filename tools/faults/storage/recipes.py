@@ -63,6 +63,10 @@ def _e2fsck(device: str) -> str:
 
 
 _REDIS: Final = "redis://:secret@192.0.2.110"
+_REDIS_ON_DRBD: Final = "redis://:secret@192.0.2.105"
+_SET_PASSWORD: Final = """read -r _ REDISCLI_AUTH </var/lib/redis/password.conf; export REDISCLI_AUTH
+redis-cli -e config set requirepass secret; echo requirepass secret >/var/lib/redis/password.conf"""
+"""Replaces the generated password by one that the client knows."""
 _MARIADB: Final = "mysql://shop:shop@192.0.2.112/shop"
 _SCHEMA: Final = """CREATE DATABASE shop; CREATE TABLE shop.numbers (`key` text, number int) ENGINE=InnoDB;
 GRANT ALL ON shop.* TO shop IDENTIFIED BY 'shop'"""
@@ -75,6 +79,7 @@ RECIPES: Final = (
         daemons=("iscsid", "open-iscsi", "lvm2-monitor", "redis-server"),
         disk=Iscsi("iqn.2001-04.com.example:redis"),
         directory="/var/lib/redis",
+        prepare=("sh", "-ec", _SET_PASSWORD),
         writer=_database("write", _REDIS),
         reader=_database("read", _REDIS),
         checker="trap 'vgchange -qq -an redis' EXIT; vgchange -ay redis; xfs_repair -n /dev/redis/data",
@@ -101,6 +106,18 @@ RECIPES: Final = (
         prepare=("mariadb", "-e", _SCHEMA),
         writer=_database("write", _MARIADB),
         reader=_database("read", _MARIADB),
+        checker=_e2fsck(_MIRROR.device),
+        checker_nodes=SERVERS,
+    ),
+    Recipe(
+        name="redis-drbd",
+        nodes=3,
+        daemons=("lvm2-monitor", "redis-server"),
+        disk=_MIRROR,
+        directory="/var/lib/redis",
+        prepare=("sh", "-ec", _SET_PASSWORD),
+        writer=_database("write", _REDIS_ON_DRBD),
+        reader=_database("read", _REDIS_ON_DRBD),
         checker=_e2fsck(_MIRROR.device),
         checker_nodes=SERVERS,
     ),

@@ -60,7 +60,7 @@ def _of_device(copies: Copies, row: Row, nodes: list[NodeName]) -> Iterator[str]
                 f"the copy of {devices} on '{node}' is stale ({copies.attribute} is "
                 f"{copies.mark_of(node) or 'not set'}), and cannot take over before a resynchronization"
             )
-        elif copies.is_unconfirmed(node):
+        elif copies.is_unconfirmed(node) and not any(one.trouble for one in reports if one.node == node):
             yield (
                 f"the copy of {devices} on '{node}' is not promoted before DRBD has reached its peer, which "
                 "may have later writes; see 'A copy without its peer' in synod-drbd(8)"

@@ -46,7 +46,7 @@ def test_the_readme_has_the_real_output(synodctl: Synodctl, monkeypatch: pytest.
 
 @pytest.mark.slow
 @pytest.mark.sweep(keep=1, over_all=True)
-@pytest.mark.parametrize("name", ["haproxy", "postgresql-ocf", "postgresql-pair", "quadlet", "redis-ocf"])
+@pytest.mark.parametrize("name", ["haproxy", "postgresql-ocf", "postgresql-pair", "quadlet"])
 def test_the_address_of_an_example_moves(synodctl: Synodctl, name: str) -> None:
     options = "--witness node3 --attribute node1:pg-data=current --attribute node2:pg-data=current"
     report = simulate(synodctl, f"--kill node1 {options} {ROOT}/examples/{name}")

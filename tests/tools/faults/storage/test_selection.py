@@ -21,12 +21,15 @@ def test_by_default_each_fault_is_played_with_and_without_a_private_namespace() 
     ]
     assert len(set(steps)) == len(steps) >= 50
     assert {(recipe, kind, not flag) for recipe, kind, flag in steps} == set(steps)
-    assert {recipe for recipe, kind, _ in steps if kind == "link-then-power"} == {"mariadb-drbd"}
+    assert {recipe for recipe, kind, _ in steps if kind == "link-then-power"} == {
+        "mariadb-drbd",
+        "redis-drbd",
+    }
 
 
 def test_a_few_trials_are_spread_over_the_recipes_and_need_one_lab_each() -> None:
     names = [step.recipe.name for step in schedule(RECIPES, KINDS, 5)]
-    assert names == ["iscsi-lvm", "iscsi-lvm", "nfs", "nfs", "mariadb-drbd"]
+    assert names == ["iscsi-lvm", "iscsi-lvm", "nfs", "mariadb-drbd", "redis-drbd"]
 
 
 def test_a_selection_without_a_trial_is_refused() -> None:
