@@ -71,3 +71,10 @@ def test_the_requests_of_programs_that_outlast_an_upgrade_stay_valid(name: str, 
 def test_an_empty_key_of_an_attribute_is_called_a_key() -> None:
     with pytest.raises(UsageError, match="the attribute's key is missing"):
         methods.SET_ATTRIBUTE.validate({"node": "a", "name": ""})
+
+
+def test_node_names_reach_the_handler_in_lower_case() -> None:
+    given = {"nodes": ["LB1", "lb2"], "parent": "Lb3"}
+    assert METHODS["set-parent"].validate(given) == {"nodes": ["lb1", "lb2"], "parent": "lb3"}
+    move = METHODS["move"].validate({"unit": "DB.service", "node": "LB1"})
+    assert move == {"unit": "DB.service", "node": "lb1"}

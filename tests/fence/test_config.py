@@ -192,3 +192,23 @@ def test_no_malformed_line_is_quoted(tmp_path, name, before):
         config = load_fence(tmp_path)
         assert config.problems + config.warnings
         assert "sesame" not in str(config.problems + config.warnings)
+
+
+def test_a_node_has_any_case_and_the_device_gets_its_spelling():
+    device = read("[Device]\nAgent=fence_virsh\nNodes=Node1 WEB*\nPortMap=NODE2:VM2\n")
+    assert [device.covers(NodeName(name)) for name in ("node1", "node2", "web7", "db")] == [True] * 3 + [
+        False
+    ]
+    assert (device.named, device.port(NODE1), device.port(NODE2)) == ((NODE1, NODE2), "Node1", "VM2")
+
+
+@pytest.mark.parametrize("rest", ["", "\n", "\n\nip=a\n", "\nusername=synod\n", "\n# note\n[Credentials]\n"])
+def test_a_password_that_ends_in_a_backslash_is_refused(rest):
+    with pytest.raises(ConfigError, match=r"rack\.fence:5: .*backslash") as raised:
+        read(f"{LEAST}[Options]\npassword=s3cret\\{rest}")
+    assert "s3cret" not in str(raised.value)
+
+
+def test_an_option_may_be_continued():
+    device = read(f"{LEAST}[Options]\nssh_options=-o A=b\\\n-o C=d\n")
+    assert device.options == (("ssh_options", "-o A=b -o C=d"),)

@@ -111,3 +111,12 @@ async def test_a_level_may_be_written_as_fencectl_lists_it(agents, rack):
     files = (f"{TEST}PortMap=node1:{number}\nRequires=d{number}" for number in (1, 0))
     await rack.load(*files, topology="Nodes=node1\nLevel=d0,d1")
     assert (await rack.switch(NODE1)).devices == ("d0", "d1")
+
+
+async def test_a_topology_has_nodes_and_their_devices_in_any_case(agents, rack):
+    agents.make(HONEST)
+    rack.write("ipmi-NODE1.fence", f"{TEST}Nodes=NODE1")
+    rack.write("all.topology", "[Topology]\nNodes=Node1\nLevel=ipmi-%n\n")
+    assert await rack.load() == []
+    assert (await rack.switch(NODE1)).is_confirmed
+    assert agents.asked() == ["metadata", "off NODE1", "status NODE1"]

@@ -9,10 +9,11 @@ booth and Pacemaker accept.
 import re
 from typing import Final, NewType
 
+from synod.early.unit_names import fold_node
 from synod.early.unit_names import is_unit_name as is_unit_name  # the generator cannot afford this module
 
 NodeName = NewType("NodeName", str)
-"""The name of a node: the first label of its host name. It is unique in the cluster."""
+"""The name of a node: the first label of its host name, in lower case. It is unique in the cluster."""
 
 UnitName = NewType("UnitName", str)
 """A full unit name with its suffix, such as ``db.service``."""
@@ -36,6 +37,16 @@ _NODE = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?")
 def is_node_name(text: str) -> bool:
     """Return whether the text is a host name of one label."""
     return _NODE.fullmatch(text) is not None
+
+
+def node_name(text: str) -> NodeName:
+    """Return the name that a user's text stands for. Call this wherever a node's name enters the program."""
+    return NodeName(fold_node(text))
+
+
+def node_of_host(host_name: str) -> NodeName:
+    """Return the name under which a machine with this host name joins."""
+    return node_name(host_name.partition(".")[0])
 
 
 def is_ticket_name(text: str) -> bool:

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from synod.base.ids import UnitName, is_node_name, is_unit_name, prefix_length_hint
+from synod.base.ids import UnitName, is_node_name, is_unit_name, node_name, prefix_length_hint
 from synod.config.finding import Finding, Severity, finding
 from synod.config.keys import (
     HOMES,
@@ -210,6 +210,7 @@ class _Reader:
                 break
             try:
                 name = expand(word, self.unit, self.host)
+                name = node_name(name) if key in NODE_KEYS else name
                 selector, name, count = split_share(name) if key in SHARE_KEYS else ("", name, "")
                 name = self.host.resolve(name) if key in UNIT_KEYS and not check(name) else name
                 problem = check(name)

@@ -15,7 +15,7 @@ from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.config.finding import Finding, finding
 from synod.config.ocf_agents import Harm, Limitation, limitation_of
 from synod.config.values import TIMEOUT_MAX, parse_timeout
-from synod.early.unit_syntax import BLANKS, IniFile, parse_boolean
+from synod.early.unit_syntax import BLANKS, IniFile, continuations, parse_boolean
 
 SECTION: Final = "X-OCF"
 TEMPLATE: Final = "synod-ocf@.service"
@@ -129,12 +129,17 @@ def parse_resource(
     errors: list[Finding] = []
     for file in files:
         problems = [
-            (bad.line, bad.message) for bad in file.problems if bad.section == SECTION or bad.is_fatal
+            (bad.line, bad.summary) for bad in file.problems if bad.section == SECTION or bad.is_fatal
         ]
         problems += [
             (head.line, f"[{head.name}] is ignored; write [{SECTION}]")
             for head in file.headers
             if head.name != SECTION and re.fullmatch(r"(?i)\s*(x[-_]?)?ocf\s*", head.name)
+        ]
+        problems += [
+            (one.line, "a backslash joins the next key to this line; remove it, or use Credential=")
+            for one, text in continuations(file)
+            if one.section == SECTION and text.partition("=")[0].rstrip() in KEYS
         ]
         for one in (one for one in file.assignments if one.section == SECTION):
             if one.key in KEYS and not one.value:

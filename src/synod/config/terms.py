@@ -10,7 +10,7 @@ import shlex
 from dataclasses import replace
 from typing import Final
 
-from synod.base.ids import UnitName, is_node_name, is_ticket_name, prefix_length_hint
+from synod.base.ids import UnitName, is_node_name, is_ticket_name, node_name, prefix_length_hint
 from synod.base.usec import Usec
 from synod.config.specifiers import Host, expand
 from synod.config.values import parse_timeout
@@ -278,4 +278,5 @@ def parse_condition(text: str) -> Condition:
     if match is None:
         raise ValueError("write ATTRIBUTE=VALUE, or compare with != < <= > >=")
     attribute, sign, value = match.groups()
+    value = node_name(value) if attribute == NAME else value
     return Condition(attribute=attribute, operator=Operator(sign), value=value)

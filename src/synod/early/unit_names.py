@@ -54,6 +54,11 @@ class NameParts:
         self.suffix = suffix
 
 
+def fold_node(text: str) -> str:
+    """Return a node's name in the form in which it is compared. Like host names, these ignore case."""
+    return text.lower() if text.isascii() else text  # lower() makes an ASCII letter of the Kelvin sign
+
+
 def is_unit_name(text: str) -> bool:
     """Return whether the text is a unit name that systemd would load."""
     stem, _, suffix = text.rpartition(".")

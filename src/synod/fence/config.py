@@ -18,11 +18,19 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.errors import ConfigError
-from synod.base.ids import NodeName, is_node_name
+from synod.base.ids import NodeName, is_node_name, node_name
 from synod.base.usec import Usec, parse_span
 from synod.config.finding import Finding, finding
 from synod.config.values import choice, parse_timeout
-from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, parse, parse_boolean, words
+from synod.early.unit_syntax import (
+    FILE_BYTES_MAX,
+    Assignment,
+    IniFile,
+    continuations,
+    parse,
+    parse_boolean,
+    words,
+)
 
 DIRECTORY: Final = "etc/synod/fence.d"
 SUFFIX: Final = ".fence"
@@ -41,6 +49,8 @@ AGENT_NAME: Final = re.compile(r"fence_[A-Za-z0-9_]{1,64}")
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 _AGENT: Final = re.compile(AGENT_NAME.pattern + r"|/[^\0]{1,255}")
 _OPTION: Final = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
+_OWN_LINE: Final = re.compile(rf"$|\[\w+]$|{_OPTION.pattern}\s*=")
+"""An empty line, a header or an option: a line that is not meant to continue a value."""
 _OPTION_SECTIONS: Final = ("Options", "Credentials")
 _NODE_KEYS: Final = ("Nodes", "PortMap")
 _KEYS: Final = (
@@ -91,6 +101,8 @@ class FenceDevice:
     """The nodes that the device can fence, as names or shell patterns."""
     ports: Mapping[NodeName, str] = field(default_factory=dict)
     """The device's port for each node whose port differs from its name."""
+    spellings: Mapping[NodeName, str] = field(default_factory=dict)
+    """Each name as Nodes= has it. The device may distinguish case, as libvirt does."""
     timeout_usec: Usec | None = None
     """The total time for switching the node off and verifying its state; None if the file states none."""
     action: FenceAction | None = None
@@ -121,8 +133,8 @@ class FenceDevice:
         return node in self.ports or any(fnmatchcase(node, pattern) for pattern in self.nodes)
 
     def port(self, node: NodeName) -> str:
-        """Return the device's port for the node; by default that is the node's name."""
-        return self.ports.get(node, node)
+        """Return the device's port for the node; by default that is the node's name, as written."""
+        return self.ports.get(node) or self.spellings.get(node, node)
 
     def plugs(self, node: NodeName) -> tuple[str, ...]:
         """Split the node's port as fence agents do: "3,04" is the outlets 3 and 4."""
@@ -265,7 +277,9 @@ def _rejected(path: Path, data: bytes) -> RejectedDevice:
     is_malformed = any(bad.is_fatal or bad.section not in _OPTION_SECTIONS for bad in file.problems)
     return RejectedDevice(
         path=path,
-        nodes=tuple(_PATTERN.findall(" ".join(nodes + unknown))) if nodes and not is_malformed else (),
+        nodes=tuple(map(node_name, _PATTERN.findall(" ".join(nodes + unknown))))
+        if nodes and not is_malformed
+        else (),
         requires=tuple(name.removesuffix(SUFFIX) for name in _NAME.findall(" ".join(requires + unknown))),
     )
 
@@ -291,7 +305,8 @@ def _with_setting(topology: Topology, line: Assignment) -> Topology:
     value = line.value
     match line.section, line.key:
         case "Topology", "Nodes":
-            return replace(topology, nodes=(*topology.nodes, *map(_pattern, words(value))) if value else ())
+            patterns = map(node_name, map(_pattern, words(value)))
+            return replace(topology, nodes=(*topology.nodes, *patterns) if value else ())
         case "Topology", "Level":
             names = tuple(words(value.replace(",", " ")))
             for name in names or words(value):  # a comma alone must not reset the list
@@ -332,6 +347,11 @@ def parse_device(path: Path, data: bytes) -> FenceDevice:
         # The parser's message quotes the line, which may contain a secret. So may an unknown name.
         message = "expected a header such as [Device], or NAME=VALUE below a header, in UTF-8"
         raise DeviceError(path, problem.line, problem.message if len(data) > FILE_BYTES_MAX else message)
+    for one, text in continuations(file):
+        if one.section in _OPTION_SECTIONS and _OWN_LINE.match(text):
+            message = "this option ends in a backslash, which joins the next line to it"
+            hint = "remove it, or pass such a value in [Credentials]"
+            raise DeviceError(path, one.line, message, hint)
     for assignment in file.assignments:
         draft.apply(assignment)
     device = draft.device(file, hashlib.sha256(data).hexdigest())
@@ -440,7 +460,8 @@ class _Draft:
             name=self._path.stem,
             path=self._path,
             agent=self._agent,
-            nodes=tuple(self._nodes),
+            nodes=tuple(map(node_name, self._nodes)),
+            spellings={node_name(word): word for word in self._nodes},
             ports=dict(self._ports),
             timeout_usec=self._timeout,
             action=self._action,
@@ -463,7 +484,7 @@ class _Draft:
             node, colon, port = word.partition(":")
             if not colon or not all(port.split(",")) or not port.isprintable() or not is_node_name(node):
                 raise ValueError(f"'{word[:80]}' is not NODE:PORT")
-            self._ports[NodeName(node)] = port
+            self._ports[node_name(node)] = port
 
     def _mistake(self, assignment: Assignment, reason: str) -> DeviceError:
         # Do not quote the value, which may be a secret.

@@ -10,7 +10,7 @@ from enum import IntFlag
 from typing import Any, Final
 
 from synod.base.errors import IndefiniteError, SynodError, UsageError
-from synod.base.ids import is_node_name
+from synod.base.ids import is_node_name, node_name
 from synod.bus.callers import Call
 from synod.bus.declarations import method
 from synod.bus.interfaces.standard import STANDARD_INTERFACES
@@ -115,6 +115,7 @@ class Fence(BaseInterface):
     async def _ask(self, call: Call, verb: str, name: str, node: str | None = None, **options: Any) -> Any:
         if node is not None and not is_node_name(node):
             raise UsageError(f"{node[:80]!r} is not a valid node name")
+        node = node and node_name(node)  # first, so that a rule of polkit for a node holds for any spelling
         details = {"verb": verb} | ({"node": node} if node else {})
         await self.service.polkit.require(call, ACTIONS[verb], details)
         params = {"node": node, "uid": call.uid, "pid": call.pid, **options}

@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from synod.api import wire
 from synod.base.errors import RefusedError, SynodError, UsageError
-from synod.base.ids import NodeName, is_node_name
+from synod.base.ids import NodeName, is_node_name, node_name
 from synod.config.finding import Severity
 from synod.fence.agent import without_output
 from synod.fence.core.results import Action
@@ -229,7 +229,7 @@ def _field(params: _Params, name: str, kind: type) -> Any:
 def _node(params: _Params) -> NodeName:
     if not is_node_name(name := _field(params, "node", str)):
         raise UsageError(f"{name[:80]!r} is not a valid node name")
-    return NodeName(name)
+    return node_name(name)
 
 
 def _boot(params: _Params) -> str:

@@ -5,6 +5,7 @@ import difflib
 from collections.abc import Collection
 from functools import lru_cache
 
+from synod.base.ids import node_of_host
 from synod.model.attributes import NAME
 from synod.model.spec import UnitSpec
 
@@ -20,5 +21,5 @@ def unknown_nodes(spec: UnitSpec, members: Collection[str]) -> dict[str, str]:
 
 @lru_cache(maxsize=64)  # many units may name the same node, and a search takes milliseconds
 def _hint(name: str, members: tuple[str, ...]) -> str:
-    close = difflib.get_close_matches(name.lower().partition(".")[0], members, 1)
+    close = difflib.get_close_matches(node_of_host(name), members, 1)
     return f"did you mean {close[0]}, or has it not joined yet?" if close else "has it not joined yet?"

@@ -275,3 +275,10 @@ def test_bad_input_ends_in_one_line(expected: str, capsys: pytest.CaptureFixture
 def test_each_file_needs_its_own_node(sources: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert run([*IMPORT, *sources]) == ExitStatus.USAGE
     assert "write NODE=FILE" in capsys.readouterr().err
+
+
+def test_node_names_have_any_case() -> None:
+    FILE.write_text(instance("@LB1 priority 150", "@lb2 priority 50", "@Lb1 notify_master /bin/up"))
+    files = translate({"lb1": FILE, "LB2": FILE}).files
+    assert files == translate({"lb1": FILE, "lb2": FILE}).files
+    assert "Prefer=lb1:150 lb2:50\n" in "".join(files.values())

@@ -12,7 +12,7 @@ from html import escape
 from typing import Final
 from zlib import crc32
 
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, node_name
 from synod.base.ocf import Operation
 from synod.model.attributes import INFINITY
 from synod.model.commands import NodeState
@@ -136,7 +136,7 @@ def _assignment(program: str, options: dict[str, str], caller: Caller) -> SetOcf
         resource=caller.resource,
         name=name.removeprefix("#"),
         value=value,
-        target="" if store == "crm_config" else options.get("node") or caller.node,
+        target="" if store == "crm_config" else node_name(options.get("node") or caller.node),
         is_runtime=store in _RUNTIME,
     )
 

@@ -32,7 +32,7 @@ from synod.api.parameters import HistoryParams
 from synod.api.replies import History, HistoryEvent
 from synod.base.codec import Codec, MalformedError
 from synod.base.errors import NoSuchObjectError, StorageError, SynodError
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, is_node_name, node_name
 from synod.engine.node import Node
 from synod.engine.status.event_history import EventHistory
 from synod.loop.tasks import spawn
@@ -206,6 +206,7 @@ class HistoryService:
 
 def _as_query(params: HistoryParams) -> Query:
     name, since, lines = params.get("name", ""), params.get("since", 0), params.get("lines", 0)
+    name = node_name(name) if is_node_name(name) else name
     time, entry, place = params.get("before") or [(params.get("until") or TIME_MAX - 2) + 1, 0, 0]
     return Query(
         name=name, since=since, before=(time, entry, place), lines=min(lines, PAGE_RECORDS) or PAGE_RECORDS

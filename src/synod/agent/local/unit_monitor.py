@@ -26,7 +26,7 @@ from synod.agent.local.jobs import JobRunner
 from synod.agent.local.linter import lint
 from synod.agent.local.unit_reader import UnitReader
 from synod.base.errors import IndefiniteError, StorageError, SynodError
-from synod.base.ids import UnitName
+from synod.base.ids import UnitName, node_of_host
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.config.dropins import scan
@@ -647,4 +647,4 @@ def _spec_of(unit: LoadedUnit | None) -> UnitSpec | None:
 
 def host_name() -> str:
     """Return this machine's name in the cluster: the first label of its host name."""
-    return os.uname().nodename.partition(".")[0].lower()
+    return node_of_host(os.uname().nodename)

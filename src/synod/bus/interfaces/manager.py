@@ -24,6 +24,7 @@ from synod.api.replies import EventInfo, Snapshot
 from synod.api.wire import Reply
 from synod.base.errors import NoSuchObjectError, SynodError
 from synod.base.exits import ExitStatus
+from synod.base.ids import node_name
 from synod.bus.cache import RETRY_SEC
 from synod.bus.callers import Call
 from synod.bus.changes import change
@@ -144,7 +145,7 @@ class Manager(Interface):
     @method("s name", "o node")
     async def get_node(self, call: Call, name: str) -> str:
         """Return the path of a node."""
-        return await self._nodes.look_up(name)
+        return await self._nodes.look_up(node_name(name))
 
     @method("s name", "o ticket")
     async def get_ticket(self, call: Call, name: str) -> str:
@@ -215,14 +216,14 @@ class Manager(Interface):
     async def drain_node(self, call: Call, name: str) -> str:
         """See ``synodctl drain --wait``."""
         params = methods.DRAIN.validate(DrainParams(node=name, wait=True))
-        await self._nodes.look_up(name)
+        await self._nodes.look_up(params["node"])
         return await self._jobs.enqueue(call, methods.DRAIN, params)
 
     @method("s name")
     async def undrain_node(self, call: Call, name: str) -> None:
         """See ``synodctl undrain``."""
         params = methods.UNDRAIN.validate(NodeParams(node=name))
-        await self._nodes.look_up(name)
+        await self._nodes.look_up(params["node"])
         await change(self.service, call, methods.UNDRAIN, params)
 
     @method("s name, s key, s value, b runtime")
@@ -231,7 +232,7 @@ class Manager(Interface):
         params = methods.SET_ATTRIBUTE.validate(
             AttributeParams(node=name, name=key, value=value, runtime=runtime)
         )
-        await self._nodes.look_up(name)
+        await self._nodes.look_up(params["node"])
         await change(self.service, call, methods.SET_ATTRIBUTE, params)
 
     @method("s name")

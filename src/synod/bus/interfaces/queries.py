@@ -92,7 +92,8 @@ class Queries(Interface):
         if node and verb != Operation.MOVE:
             raise UsageError(f"'{verb}' takes no target node; pass an empty string")
         key = "unit" if "unit" in fields_of(METHODS[verb].params) else "node"
-        METHODS[verb].validate({key: subject} | ({"node": node} if node else {}))
+        valid = METHODS[verb].validate({key: subject} | ({"node": node} if node else {}))
+        subject, node = valid[key], node and valid["node"]
         return await self._compute(
             call,
             lambda data: _plan(data, Operation(verb), subject, NodeName(node) or None),

@@ -19,7 +19,7 @@ from synod.api.methods import Method, ReplyT
 from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
-from synod.base.ids import is_node_name, is_ticket_name, is_unit_name, prefix_length_hint
+from synod.base.ids import is_node_name, is_ticket_name, is_unit_name, node_name, prefix_length_hint
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.cli.common.client import query
 from synod.early.unit_names import UNIT_TYPES
@@ -97,11 +97,11 @@ class Node(ParamType):
     name = "node"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the name unchanged, if it is valid."""
+        """Return the name in lower case, if it is valid."""
         if not is_node_name(value):
             self.fail(f"'{value[:80]}' is not a node name (a host name without its domain)", param, ctx)
-        _note_given(ctx, value, is_unit=False)
-        return value
+        _note_given(ctx, node_name(value), is_unit=False)
+        return node_name(value)
 
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import NodeName, UnitName, node_of_host
 from synod.config.annotation import Annotation, Mention
 from synod.config.dropins import UnitIndex
 from synod.config.finding import Finding, finding
@@ -34,7 +34,7 @@ class View:
     @property
     def node(self) -> str:
         """This node's name in the cluster, empty when unknown."""
-        return self.host.host_name.partition(".")[0].lower()
+        return node_of_host(self.host.host_name)
 
     def annotation(self, name: str) -> Annotation | None:
         """Return the annotation of a unit, if it is here and has one."""

@@ -17,6 +17,7 @@ from synod.early.paths import ENVIRONMENTS, GRANTS, LEASE
 from synod.early.specifiers import NAME_SPECIFIERS, UnknownSpecifierError, expand_specifiers
 from synod.early.unit_names import (
     NAME_CHARACTERS,
+    fold_node,
     instantiate,
     is_prefix_name,
     is_template,
@@ -185,7 +186,7 @@ class Annotation:
             elif key == "AllowOverlap":
                 self.is_floating = boolean_setting([one], SECTION, key, default=False)
             elif key == "Nodes":
-                self.nodes = [*self.nodes, *words(value)] if value else []
+                self.nodes = [*self.nodes, *words(fold_node(value))] if value else []
             elif key in self.lists:
                 self.extend(key, value, file.path, one.line, tree)
 

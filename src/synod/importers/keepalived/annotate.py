@@ -14,6 +14,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
+from synod.base.ids import node_name
 from synod.config.secrets import has_password
 from synod.config.terms import parse_command
 from synod.importers.keepalived.forecast import Election, Translation
@@ -41,8 +42,9 @@ def translate(files: Mapping[str, Path]) -> Translation:
     result = Translation()
     groups: dict[tuple[str, ...], dict[str, Router]] = {}
     holders: dict[str, Router] = {}
-    for node, path in files.items():
-        for router in interpret(read(path, node, files, result), result):
+    for host, path in files.items():
+        node = node_name(host)
+        for router in interpret(read(path, host, files, result), result):
             # The names are local to a machine, and one id may be in use on several networks.
             identity = tuple(sorted(router.addresses or router.ids))
             first = groups.setdefault(identity, {}).setdefault(node, router)
@@ -230,7 +232,11 @@ class _Group:
         if len(set(commands.values())) == 1:
             return next(iter(commands.values()))
         cases = " ".join(f"{node}) exec {shlex.join(one)};;" for node, one in commands.items())
-        return ("sh", "-c", f"case $(hostname -s) in {cases} *) echo unknown host name; exit 1;; esac")
+        return (
+            "sh",
+            "-c",
+            f"case $(hostname -s | tr A-Z a-z) in {cases} *) echo unknown host name; exit 1;; esac",
+        )
 
     def _head(self, title: str, *more: str) -> list[str]:
         description = f"Description={title} {self.name.removeprefix('vrrp-')}"

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.errors import ConfigError
+from synod.base.ids import node_name
 from synod.importers.result import Remark, Result
 
 DIRECTORY: Final = Path("/etc/keepalived")
@@ -83,7 +84,7 @@ def read(path: Path, node: str, nodes: Collection[str], result: Result) -> State
     """
     reader = _Reader(path, node, nodes, result)
     reader.read_file(path, 0)
-    if reader.conditions and reader.conditions.keys().isdisjoint(nodes):
+    if reader.conditions and reader.nodes.isdisjoint(map(node_name, reader.conditions)):
         name, at = next(iter(reader.conditions.items()))
         raise at.error(f"@{name}: no condition names an imported node; write the nodes' names after '@'")
     top, *unclosed = reader.open
@@ -99,7 +100,8 @@ def split_script(statement: Statement) -> list[str]:
 
 class _Reader:
     def __init__(self, path: Path, node: str, nodes: Collection[str], result: Result) -> None:
-        self.directory, self.node, self.nodes, self.result = path.parent, node, nodes, result
+        self.directory, self.node, self.result = path.parent, node, result
+        self.nodes = set(map(node_name, nodes))
         self.open = [Statement(file=str(path), line=1)]
         self.parameters = {"_HASH": "#", "_BANG": "!"}
         self.conditions: dict[str, Statement] = {}
@@ -131,9 +133,9 @@ class _Reader:
             raise at.error("includes or parameters are nested too deeply; look for a cycle")
         if found := re.match(r"@(\^?)(\S+)\s*", line):
             self.conditions.setdefault(found[2], at)
-            if (found[2] == self._name(at)) != bool(found[1]):
+            if (node_name(found[2]) == node_name(self._name(at))) != bool(found[1]):
                 self._read_line(line[found.end() :], at, depth + 1)
-            elif found[2] not in self.nodes:
+            elif node_name(found[2]) not in self.nodes:
                 what = f"@{found[2]}: no imported node has this name"
                 self.result.dropped.append(at.remark(what, "write the node's name, or import that node too"))
         elif found := re.match(r"\$(\w+)=", line):

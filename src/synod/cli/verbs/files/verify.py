@@ -13,7 +13,7 @@ from synod.api import methods
 from synod.api.parameters import NoParams
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, node_of_host
 from synod.base.usec import Usec
 from synod.cli.common.client import query
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
@@ -49,7 +49,7 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     for warning in loaded.warnings if given else ():
         session.output.warning(warning)
     units = [path for path in files if path.suffix not in SUFFIXES and path not in given]
-    node = NodeName(load_host(root).host_name.partition(".")[0].lower())
+    node = node_of_host(load_host(root).host_name)
     installed, members = load_fence(root), _members(paths)
     known = [node, *map(NodeName, members)]
     registry = _judged(installed, known)

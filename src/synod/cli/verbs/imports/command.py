@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from synod.base.errors import ConfigError
-from synod.base.ids import is_node_name
+from synod.base.ids import is_node_name, node_name
 from synod.cli.common.names import VerbGroup
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.cli.verbs.imports.output import deliver, remark
@@ -165,7 +165,9 @@ def keepalived(session: Session, sources: tuple[str, ...], skips_check: bool, ta
         node, _, file = source.partition("=")
         if not file or "/" in node:
             node, file = "", source
-        if (node or len(sources) > 1) and (not is_node_name(node) or node in files):
+        if (node or len(sources) > 1) and (
+            not is_node_name(node) or node_name(node) in map(node_name, files)
+        ):
             raise click.UsageError(f"{source}: write NODE=FILE once for each node, with its short host name")
         files[node] = Path(file)
     result = translate(files)

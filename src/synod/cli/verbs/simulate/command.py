@@ -10,7 +10,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from synod.base.errors import ConfigError, NoSuchObjectError, UsageError
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import NodeName, UnitName, node_name
 from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.cli.common import names
 from synod.cli.common.options import Session, data_options, pass_session, request_options
@@ -58,7 +58,7 @@ def _attribute(text: str) -> tuple[NodeName, str, str]:
     key, equals, value = assignment.partition("=")
     if not equals:
         raise UsageError(f"--attribute: '{text:.80}' is not NODE:KEY=VALUE")
-    return NodeName(node), key, value
+    return node_name(node), key, value
 
 
 @click.command()

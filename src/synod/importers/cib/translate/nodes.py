@@ -5,7 +5,7 @@ import shlex
 from dataclasses import dataclass, field
 from typing import Final
 
-from synod.base.ids import is_node_name
+from synod.base.ids import is_node_name, node_of_host
 from synod.config.secrets import is_secret
 from synod.importers.cib.load import Loaded
 from synod.importers.cib.parse.document import Element
@@ -33,7 +33,7 @@ class Nodes:
 
 def node_name(host: str) -> str:
     """Return the name with which a host joins a cluster: its first label in lower case; "" if invalid."""
-    name = host.partition(".")[0].lower()
+    name = node_of_host(host)
     return name if is_node_name(name) else ""
 
 
