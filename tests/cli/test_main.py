@@ -339,7 +339,7 @@ def test_an_answer_cannot_take_over_the_terminal(agent: ScriptedAgent, synodctl:
 
 
 def test_init_again_says_so_and_prints_the_command_alone(agent: ScriptedAgent, synodctl: Synodctl) -> None:
-    command = "synodctl join 192.0.2.1:8470 --token T"
+    command = "synodctl join 192.0.2.1:8470 --token-file - <<END\nT\nEND"
     agent.answers(final(data=complete(Founded, {"token": "T", "join": command, "already": True})))
     ran = synodctl("init", "--name", "demo")
     assert ran.out == f"{command}\n"

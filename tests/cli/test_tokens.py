@@ -19,19 +19,19 @@ def test_a_token_is_read_from_a_file(agent: ScriptedAgent, synodctl: Synodctl, t
     assert agent.heard[0]["params"]["token"] == "T"
 
 
+@pytest.mark.parametrize("words", [(), ("--token-file=-",)])
 def test_a_token_is_read_from_standard_input(
-    agent: ScriptedAgent, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch
+    agent: ScriptedAgent, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...]
 ) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"T\n")))
     agent.answers(final(data=complete(Joined, {})))
-    assert synodctl("join", "node1", "--token-file=-").status == 0
+    assert synodctl("join", "node1", *words).status == 0
     assert agent.heard[0]["params"]["token"] == "T"
 
 
 @pytest.mark.parametrize(
     ("words", "text"),
     [
-        ((), "give either --token or --token-file"),
         (("--token", "T", "--token-file", "/dev/null"), "give either --token or --token-file"),
         (("--token-file", "/dev/null"), "the first line of '/dev/null' is empty"),
         (("--token-file", "/nonexistent"), "'/nonexistent': No such file or directory"),

@@ -39,7 +39,7 @@ def found_cluster(testbed: Testbed, console: Console) -> None:
     for node in others:
         token = _succeed(testbed.run(first, ("synodctl", "token"))).stdout.strip()
         join = _succeed(testbed.run(node, ("synodctl", "join", first, "--token", token)))
-        console.command(join, shown=f"synodctl join {first} --token $(ssh {first} synodctl token)")
+        console.command(join, shown=f"ssh {first} synodctl token | synodctl join {first}")
     text = "all nodes see each other online"
     console.step(text, testbed.cluster.wait(testbed.cluster.is_settled, text))
 

@@ -22,6 +22,7 @@ from synod.agent.api.restricted import Restricted
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer
 from synod.agent.local.disks import DiskService
+from synod.agent.local.health import HealthChecks
 from synod.agent.local.installer import Installer
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.manager_monitor import ManagerMonitor
@@ -167,6 +168,11 @@ class Daemon:
     def disks(self) -> DiskService:
         """The mounts that synod-disks.service watches."""
         return self._unit_monitor.disks
+
+    @property
+    def health_checks(self) -> HealthChecks:
+        """The checks of this node's units."""
+        return self._unit_monitor.health_checks
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -439,7 +445,8 @@ class Daemon:
             where = _endpoint(self.member.membership)
             return {
                 "token": token,
-                "join": f"synodctl join {where} --token {token}",
+                # All users can see a command line, but not the standard input.
+                "join": f"synodctl join {where} --token-file - <<END\n{token}\nEND",
                 "already": is_already,
                 "note": "" if is_already else FOUNDER_NOTE,
             }

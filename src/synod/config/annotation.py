@@ -26,6 +26,7 @@ from synod.config.keys import (
     UNIT_KEYS,
     Term,
 )
+from synod.config.secrets import HIDDEN, has_password
 from synod.config.specifiers import Host, expand
 from synod.config.terms import parse_share, split_share, ticket_problem
 from synod.early.address.owner import Owner, parse_address, why_no_owner
@@ -92,6 +93,11 @@ class Annotation:
     file: str
     line: int
     """With ``file``, the position of the first [X-Synod] header."""
+
+    @property
+    def health_check(self) -> str:
+        """The command line of HealthCheck=. The spec goes into the log, and so lacks one with a password."""
+        return "".join(mention.value for mention in self.of("HealthCheck"))
 
     def of(self, key: str) -> Iterator[Mention]:
         """Yield the mentions of one key, in order."""
@@ -312,7 +318,8 @@ class _Reader:
             problem = "a comment must be on a line of its own"
         elif "," in word and assignment.key not in SCALAR_KEYS:
             problem = "separate list items with spaces, not commas"
-        text = f"{assignment.key}={word[:_SHOWN_MAX]}: {problem}"
+        shown = "" if assignment.key == "HealthCheck" else word[:_SHOWN_MAX]  # all users see an error
+        text = f"{assignment.key}={shown}: {problem}"
         self.complain("bad-value", file, assignment.line, text)
 
     def unit_problem(self, name: str) -> str:
@@ -401,6 +408,8 @@ class _Reader:
         tickets = fields["tickets"]
         fields["tickets"] = tuple(word for word in tickets if not word.startswith(NEGATION))
         fields["absent_tickets"] = tuple(word[1:] for word in tickets if word.startswith(NEGATION))
+        if has_password(str(self.values.get("health_check", ""))):
+            self.values["health_check"] = HIDDEN
         fields |= self.values
         if fields.get("is_floating"):
             kept = {name: value for name, value in fields.items() if name not in _NOT_FOR_FLOATING}

@@ -6,9 +6,12 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from synod.early.unit_syntax import IniFile
+from synod.base.errors import RefusedError
+from synod.early.unit_syntax import IniFile, parse, physical_lines
 
-SAFE_WAY: Final = "keep a secret in /etc/credstore on each node, and pass it with LoadCredential="
+SAFE_WAY: Final = (
+    "keep a secret in /etc/credstore on each node, and pass it with LoadCredential= or EnvironmentFile="
+)
 
 _SECRET_NAME: Final = re.compile(r"pass|pw|secret|token|key|credential|community|auth|cookie", re.IGNORECASE)
 _PUBLIC_VALUE: Final = re.compile(
@@ -18,13 +21,39 @@ _PUBLIC_VALUE: Final = re.compile(
 )
 """Nothing, a word, numbers, an absolute path, HOST:/PATH, an IP address, perhaps with a port, or an iSCSI
 name. None needs quoting."""
-_PASSWORD: Final = re.compile(
-    r"://[^/\s@:]*:[^/\s@]+@"
-    r"|((pass(word|wd|phrase)?|secret|token|community|cookie)=|--password\s+)"
-    r"(?![\"']?([/$%]|(yes|no|true|false|on|off|0|1)\b))\S",
-    re.IGNORECASE,
+_TELLING_NAME: Final = (
+    r"(?:(?<!by)(?<!com)pass(?:word|wd|phrase)?|pwd?|secret|(?<!cluster[-_])token|community|cookie"
+    r"|(?:api|access|secret|private|auth|encryption)[-_]?key|(?:master|cli_)auth)"
 )
-"""A URL with a password, or a value for a telling name. A path, a variable or a boolean is no password."""
+"""How a telling name ends. The cluster token of etcd is only an identifier."""
+_PASSWORD_OPTIONS: Final = {
+    r"(?:mysql|mariadb)[\w-]*": "-p",
+    r"(?:redis|valkey)-cli": r"-a\s+",
+    r"sshpass|mongo\w*": r"-p\s*",
+    r"ipmitool": r"-P\s*",
+    r"ldap[a-z]+": r"-w\s*",
+    r"snmp[a-z]+": r"-[cAX]\s*",
+    r"curl": r"""(?:-u\s*|--user[\s=]+)["']?[^\s:]{1,99}:""",
+}
+"""Common programs, each with the option that precedes a password although its name does not say so."""
+_BEFORE_PASSWORD: Final = (
+    rf"""(?i:{_TELLING_NAME}(?:=|["']\s*:\s*))""",
+    rf"(?<!\S)--(?!no-|ask-|secret\s)(?i:[\w-]{{0,40}}{_TELLING_NAME})\s+(?!-)",
+    r"://[^/\s@:]*:(?=[^/\s@]+@)",
+    r"(?i:(?:authorization:\s*\w+\s|(?:api-?key|-token):)\s*)",
+    r"\bSetCredential\s*=[^:]{1,255}:",
+    *(rf"\b(?:{name})\s(?:[^;|&]{{0,400}}?\s)?{option}" for name, option in _PASSWORD_OPTIONS.items()),
+)
+_HARMLESS: Final = (
+    r"""/|\\$|\w+://|(?:file|env):|`|\$+[{(]|\$+[A-Z_][A-Z0-9_]*\b|%[a-zA-Z]\b"""
+    r"""|(?i:yes|no|true|false|on|off|none|0|1)(?![^\s"',])"""
+)
+"""A path, a continuation, a URL, a variable, a specifier or a boolean."""
+_PASSWORD: Final = re.compile(rf"""({"|".join(_BEFORE_PASSWORD)})(?:\\?["'])?+(?!{_HARMLESS})[^\s"'].*""")
+_REFERENCE: Final = re.compile(r"[#;\s]*(?:(?!SetCredential\b)\w*Credential\w*|Secret|Where|Prefer)\s*=")
+"""The keys that only name a secret or an attribute, as in Credential=password=NAME."""
+HIDDEN: Final = "(hidden)"
+"""What other users and the log get in place of a text with a password."""
 
 
 def is_secret(name: str, value: str) -> bool:
@@ -42,14 +71,33 @@ def is_secret(name: str, value: str) -> bool:
 
 def has_password(text: str) -> bool:
     """Return whether a command line or NAME=VALUE very likely has a password. is_secret() suspects more."""
+    if "podman" in text or "docker" in text:
+        text = text.replace("--secret=", "")  # it takes the name of a secret
     return _PASSWORD.search(text) is not None
 
 
+def line_has_password(line: str) -> bool:
+    """Like has_password(), for a whole line of a unit file."""
+    return not _REFERENCE.match(line) and has_password(line)
+
+
+def without_password(text: str) -> str:
+    """Cut a message off at its first password."""
+    return _PASSWORD.sub(rf"\1{HIDDEN}", text)
+
+
 def password_line(file: IniFile) -> int:
-    """Return the number of the first line of a unit file for which has_password() holds, or 0."""
-    # Credential=password=NAME of [X-OCF] only names a credential.
-    lines = (one.line for one in file.assignments if one.key != "Credential" and has_password(one.value))
-    return next(lines, 0)
+    """Return the number of the first line for which has_password() holds, or 0. A comment counts too."""
+    lines = [(line, part.decode(errors="replace")) for line, part, _ in physical_lines(file.data)]
+    lines += [(one.line, f"{one.key}={one.value}") for one in file.assignments]  # with their continuations
+    return min((line for line, text in lines if line_has_password(text)), default=0)
+
+
+def require_no_password(data: bytes, path: str) -> None:
+    """Raise RefusedError for a file with a password. All users can read it once it is installed."""
+    if line := password_line(parse(data, path)):
+        problem = "all users could read the password in this line"
+        raise RefusedError(f"{path}:{line}: {problem}; nothing was installed; {SAFE_WAY}")
 
 
 def private_part(path: Path) -> Path | None:
@@ -64,8 +112,3 @@ def private_part(path: Path) -> Path | None:
         return next((one for one in folders if not one.stat().st_mode & stat.S_IXOTH), None)
     except OSError:
         return None
-
-
-def is_out_of_reach(path: Path) -> bool:
-    """Return whether any directory above an existing file keeps other users out. Raises OSError."""
-    return any(not one.stat().st_mode & stat.S_IXOTH for one in path.resolve().parents)

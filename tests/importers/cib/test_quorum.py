@@ -185,7 +185,7 @@ def test_the_tickets_of_booth(root: Path) -> None:
     )
     found = Imported(root, text, options=["--booth", str(booth)])
     assert not any(one.startswith("synodctl ticket") for one in found.commands)
-    assert "# At 192.0.2.3: synodctl site join NODE --token TOKEN --arbitrator" in found.commands
+    assert "# At 192.0.2.3: synodctl site join NODE --arbitrator" in found.commands
     assert sorted(found.remarks("dropped")) == ["before-acquire-handler", "retries"]
     assert not found.remarks("differs")
     arguments = (

@@ -12,6 +12,7 @@ from synod.api import methods
 from synod.api.parameters import FilesParams, NoParams, SetFilesParams
 from synod.api.replies import FileProgress, Files
 from synod.base.errors import UsageError
+from synod.config.secrets import require_no_password
 from synod.engine.protocol.requests import Commit
 from synod.model.commands import NodeState
 from synod.model.files.names import stem_of
@@ -28,7 +29,7 @@ async def daemon_reload(call: Call, _: NoParams) -> None:
 
 @serves(methods.SET_FILES)
 async def set_files(call: Call, params: SetFilesParams) -> Pending[None]:
-    """Store or remove files. Raises UsageError for an invalid name or content."""
+    """Store or remove files. Raises UsageError for invalid input, and RefusedError for a password."""
     if not (given := params["files"]):
         raise UsageError("'files' is missing")
     try:
@@ -37,6 +38,8 @@ async def set_files(call: Call, params: SetFilesParams) -> Pending[None]:
         raise UsageError("the content of a file is not in base64") from None
     if problem := change_problem(files):
         raise UsageError(problem)
+    for name, data in files.items():
+        require_no_password(data or b"", name)
     changes = tuple(FileChange(name=name, content=data) for name, data in files.items())
     return call.submit(Commit(command=SetFiles(changes=changes)))
 

@@ -11,10 +11,13 @@ from synod.api.parameters import NoParams, StateParams, UnitsParams
 from synod.api.replies import Duration, PlanState, PublicState, UnitTimes
 from synod.base.errors import NotQuorateError
 from synod.base.ids import UnitName
+from synod.config.secrets import HIDDEN
 from synod.engine.status import cluster as views
 from synod.model.applications import Applications
 from synod.model.files.store import FileStore
 from synod.model.snapshot import encode_state
+from synod.model.spec import UnitSpec
+from synod.model.spec_index import SpecIndex
 from synod.model.state import ClusterState
 from synod.planner.whatif.downtime import Span
 
@@ -66,5 +69,14 @@ def _image(state: ClusterState) -> str:
 
 
 def public_image(state: ClusterState) -> str:
-    """Encode the state for any user. Placement needs neither the files nor the state of applications."""
-    return _image(replace(state, files=FileStore(), applications=Applications()))
+    """Encode the state for any user. Placement needs no files, no command lines and no applications."""
+    specs = SpecIndex({text: _public(spec) for text, spec in state.specs.by_digest.items()})
+    rows = {
+        unit: replace(row, spec=_public(row.spec)) if row.spec and row.spec.health_check else row
+        for unit, row in state.rows.items()
+    }
+    return _image(replace(state, rows=rows, specs=specs, files=FileStore(), applications=Applications()))
+
+
+def _public(spec: UnitSpec) -> UnitSpec:
+    return replace(spec, health_check=HIDDEN) if spec.health_check else spec

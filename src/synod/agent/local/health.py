@@ -7,18 +7,18 @@ unit. PID 1 stops synod-health@. engine/units/health.py handles its reports.
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 from synod.api.replies import HealthCheck
 from synod.base.errors import SynodError, UsageError
 from synod.base.ids import UnitName
-from synod.config.load import host_below
+from synod.config.annotation import Annotation
+from synod.config.load import LoadedUnit, host_below
 from synod.config.terms import split_command
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
-from synod.model.spec import UnitSpec
 from synod.model.unit_state import DOWN_STATES, health_check_of
 
 RETRY_SEC: Final = 5.0
@@ -32,13 +32,18 @@ class HealthChecks:
 
     def __init__(self, manager: Manager) -> None:
         self._manager = manager
-        self._units: dict[UnitName, None] = {}
+        self._units: dict[UnitName, Annotation] = {}
+        """The units whose checks are on."""
         self._retrying: set[UnitName] = set()
 
-    def load(self, specs: Iterable[UnitSpec]) -> None:
+    def load(self, units: Mapping[UnitName, LoadedUnit]) -> None:
         """Replace this node's annotations."""
         known = self._units
-        self._units = {spec.unit: None for spec in specs if spec.health_check and spec.has_checks_on}
+        self._units = {
+            name: one
+            for name, unit in units.items()
+            if (one := unit.annotation) and one.spec and one.spec.health_check and one.spec.has_checks_on
+        }
         for unit in [unit for unit in self._units if unit not in known]:
             self.reconcile(unit)
 
@@ -76,25 +81,25 @@ class HealthChecks:
             return error
         return None
 
+    def settings(self, unit: UnitName) -> HealthCheck | None:
+        """Return the settings for monitor/health.py, or None if the unit has no check.
 
-def check_settings(spec: UnitSpec | None) -> HealthCheck | None:
-    """Return the settings for monitor/health.py, or None if the unit has no check.
-
-    ``spec`` must be this node's own annotation: root runs the command, so it must not come from the log.
-    Raises UsageError if a specifier cannot be expanded for the unit's name.
-    """
-    if spec is None or not spec.health_check or not spec.has_checks_on:
-        return None
-    try:
-        argv = split_command(spec.health_check, spec.unit, host_below(Path("/")))
-    except ValueError as error:
-        raise UsageError(f"HealthCheck= of '{spec.unit}': {error}") from None
-    settings: HealthCheck = {
-        "argv": list(argv),
-        "interval_usec": spec.health_interval_usec,
-        "timeout_usec": spec.health_timeout_usec,
-        "threshold": spec.health_threshold,
-    }
-    if spec.node_check:
-        settings["rise"] = spec.health_rise
-    return settings
+        They are from this node's own annotation: root runs the command, so it must not come from the log.
+        Raises UsageError if a specifier cannot be expanded for the unit's name.
+        """
+        annotation = self._units.get(unit)
+        if annotation is None or (spec := annotation.spec) is None:
+            return None
+        try:
+            argv = split_command(annotation.health_check, unit, host_below(Path("/")))
+        except ValueError as error:
+            raise UsageError(f"HealthCheck= of '{unit}': {error}") from None
+        settings: HealthCheck = {
+            "argv": list(argv),
+            "interval_usec": spec.health_interval_usec,
+            "timeout_usec": spec.health_timeout_usec,
+            "threshold": spec.health_threshold,
+        }
+        if spec.node_check:
+            settings["rise"] = spec.health_rise
+        return settings

@@ -33,6 +33,7 @@ from synod.config.dropins import scan
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
 from synod.config.mounts import MountSettings, mount_settings
+from synod.config.secrets import without_password
 from synod.config.unit_tree import UnitTree
 from synod.config.verify.incremental import changed_units
 from synod.config.verify.ocf import missing_agents
@@ -115,7 +116,7 @@ class UnitMonitor:
         self.manager = Manager(bus, self)
         self.activation_filter = ActivationFilter(Activation(bus), self.manager, journal)
         self.jobs = JobRunner(self.manager, feed)
-        self._health_checks = HealthChecks(self.manager)
+        self.health_checks = HealthChecks(self.manager)
         self.disks = DiskService(self.manager, feed)
         self._address_interfaces = AddressInterfaces(feed)
         self._device_waits = DeviceWaits(self.manager)
@@ -300,7 +301,7 @@ class UnitMonitor:
         """Pass on the state change of a watched unit."""
         if unit in self._watched or self.jobs.parts.owners(unit):
             self.jobs.seen(state)
-            self._health_checks.reconcile(unit)
+            self.health_checks.reconcile(unit)
 
     def on_job_new(self, unit: UnitName) -> None:
         """Watch a new part. Report a gate's new job, because the gate is likely to send a request soon."""
@@ -412,13 +413,15 @@ class UnitMonitor:
             SpecsLoaded(
                 specs=tuple(specs),
                 units=states,
-                errors={unit: str(found)[:ERROR_CHARACTERS_MAX] for unit, found in errors.items()},
+                errors={
+                    unit: without_password(str(one))[:ERROR_CHARACTERS_MAX] for unit, one in errors.items()
+                },
                 started=started,
                 triggers=self._triggers(units),
                 edited=tuple(edited),
             )
         )
-        self._health_checks.load(specs)
+        self.health_checks.load(units)
         self._address_interfaces.load(units.values())
         self.disks.load(specs, self._mount_settings(mounts, has_new_files=listing is not None), parts)
 
@@ -539,7 +542,7 @@ class UnitMonitor:
             if text not in self._problems:
                 self._problems[text] = None
                 self._journal.send(
-                    text,
+                    without_password(text),
                     priority=Priority.WARNING,
                     message_id=MessageId.GENERATOR_PROBLEM,
                     unit=unit or None,

@@ -54,21 +54,26 @@ token_file_option = click.option(
     "--token-file",
     type=click.File("rb"),
     metavar="FILE",
-    help="Read the token from FILE, or from standard input if FILE is -, to hide it from ps.",
+    help="Read the token from FILE instead of standard input.",
 )
 Addresses = tuple[tuple[str, int | None], ...]
 
 
 def read_token(text: str | None, file: BinaryIO | None, verb: str) -> str:
-    """Return the token of --token or --token-file, which ``verb`` has printed. Raises UsageError."""
-    if (text is None) == (file is None):
-        hint = f"'synodctl {verb}' on a member prints a token"
-        raise UsageError(f"give either --token or --token-file; {hint}")
-    if file is not None:
-        text = file.readline(TOKEN_LINE_BYTES_MAX).decode(errors="replace").strip()
-        if not text:
-            raise UsageError(f"the first line of '{file.name}' is empty, and must be the token")
-    return text or ""
+    """Return the token that ``verb`` has printed, by default from standard input. Raises UsageError."""
+    if text is not None:
+        if file is not None:
+            raise UsageError("give either --token or --token-file")
+        return text
+    file = file or sys.stdin.buffer
+    if file.isatty():
+        return str(click.prompt("Token", hide_input=True, err=True)).strip()
+    if not (text := file.readline(TOKEN_LINE_BYTES_MAX).decode(errors="replace").strip()):
+        name = "standard input" if file is sys.stdin.buffer else f"'{file.name}'"
+        raise UsageError(
+            f"the first line of {name} is empty; 'synodctl {verb}' on a member prints the token"
+        )
+    return text
 
 
 def _address_list(addresses: Addresses) -> tuple[str | None, int | None]:
@@ -122,7 +127,8 @@ def init(session: Session, cluster: str, address: Addresses) -> None:
     )
     session.output.note(data["note"])
     session.output.note("To add another node, run this command on it (the token is valid once, for 1 h):")
-    session.output.line(data["join"])
+    for line in data["join"].splitlines():
+        session.output.line(line)
 
 
 @click.command()
@@ -156,7 +162,9 @@ def token(session: Session, role: str | None, ttl: int | None) -> None:
 
 @click.command()
 @click.argument("member", type=Address(), metavar="ADDR")
-@click.option("--token", "join_token", metavar="TOKEN", help="Token from 'synodctl token'.")
+@click.option(
+    "--token", "join_token", metavar="TOKEN", help="Give the token here, where all users can see it."
+)
 @token_file_option
 @click.option(
     "--role",

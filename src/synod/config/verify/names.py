@@ -34,7 +34,7 @@ def missing_program(unit: LoadedUnit, host: Host, root: Path) -> Iterator[Findin
     annotation = unit.annotation
     if annotation is None or annotation.spec is None or not annotation.spec.health_check:
         return
-    program = split_command(annotation.spec.health_check, unit.name, host)[0]
+    program = split_command(annotation.health_check, unit.name, host)[0]
     if not _is_of_sample(unit, program) and (text := absence(program, str(root))):
         for mention in annotation.of("HealthCheck"):
             yield at_mention(mention, unit, "missing-program", f"HealthCheck= on this node: {text}")

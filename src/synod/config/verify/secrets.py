@@ -7,7 +7,7 @@ from pathlib import Path
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
 from synod.config.ocf import SECTION, parse_pair
-from synod.config.secrets import is_secret, private_part
+from synod.config.secrets import SAFE_WAY, is_secret, line_has_password, private_part
 
 
 def exposed_secrets(unit: LoadedUnit) -> Iterator[Finding]:
@@ -27,9 +27,13 @@ def exposed_secrets(unit: LoadedUnit) -> Iterator[Finding]:
             yield finding(
                 "exposed-secret", message, file=file.path, line=one.line, unit=unit.name, hint=hint
             )
-    found = unit.last("X-Synod", "HealthCheck")
-    if found is not None and found[1].value and private_part(Path(found[0].path)) is not None:
-        message = "the file is private, but the cluster shows HealthCheck= to all users"
-        hint = "let the command read its password from a file"
-        file, one = found
-        yield finding("exposed-secret", message, file=file.path, line=one.line, unit=unit.name, hint=hint)
+    for file in unit.files if unit.annotation else ():
+        # A private file hides only [X-OCF]: systemd shows its settings, and a running check its command.
+        is_private = private_part(Path(file.path)) is not None
+        for one in file.assignments:
+            is_evident = one.section != SECTION and line_has_password(f"{one.key}={one.value}")
+            if is_evident or (is_private and one.key == "HealthCheck" and one.value):
+                message = f"all users can see {one.key[:80]}=, which may contain a password"
+                yield finding(
+                    "exposed-secret", message, file=file.path, line=one.line, unit=unit.name, hint=SAFE_WAY
+                )

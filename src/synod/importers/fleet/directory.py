@@ -10,7 +10,7 @@ from pathlib import Path
 
 from synod.base.errors import ConfigError
 from synod.base.ids import UnitName, is_unit_name
-from synod.config.secrets import is_out_of_reach, password_line, private_part
+from synod.config.secrets import password_line, private_part
 from synod.early.unit_names import split_name
 from synod.early.unit_syntax import FILE_BYTES_MAX, IniFile, parse
 
@@ -54,7 +54,7 @@ def _read(path: Path) -> UnitFile:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}")
     # Only a comment can still have invalid UTF-8.
     text = data.decode(errors="replace").removeprefix("\ufeff").replace("\r\n", "\n")
-    is_private = private_part(path) is not None or (is_out_of_reach(path) and password_line(ini) > 0)
+    is_private = private_part(path) is not None or password_line(ini) > 0
     return UnitFile(name=UnitName(path.name), ini=ini, text=text, is_link=is_link, is_private=is_private)
 
 

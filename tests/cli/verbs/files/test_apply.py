@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Files that ``synodctl apply --all-nodes`` refuses. tests/nodes/units/test_apply.py has the rest."""
 
+import io
 import tempfile
 from base64 import b64encode
 from pathlib import Path
@@ -159,13 +160,24 @@ def test_a_private_file_is_refused(
         ("Credential=password=db\nParameter=secret=/etc/db.secret\nParameter=bypass=yes", False),
     ],
 )
-def test_a_password_in_a_private_home_is_refused(
+def test_a_password_is_refused(
     agent: ScriptedAgent, synodctl: Synodctl, root: Path, line: str, *, is_refused: bool
 ) -> None:
-    root.chmod(0o700)
     agent.answers(answer())
     ran = synodctl("apply", "--dry-run", write(root, DROPIN, f"{RESOURCE}{line}\n"))
     assert (ran.status, "canary" in ran.err) == (12 if is_refused else 10, False), ran.err
+
+
+def test_edit_refuses_a_password(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text = f"{SERVICE}[X-Synod]\nHealthCheck=/bin/true --password=canary\n"
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text.encode())))
+    monkeypatch.setattr(tempfile, "tempdir", str(root))  # for the draft that is kept
+    agent.answers(answer(), final(data={"contents": {}, "nodes": []}))
+    ran = synodctl("edit", "--full", "--force", "--stdin", "a.service")
+    assert (ran.status, "a.service:4: all users could read" in ran.err) == (12, True), ran.err
+    assert "set-files" not in [one["method"] for one in agent.heard]
 
 
 @pytest.mark.parametrize(("name", "options"), [("a.service", ["--full"]), ("a.service.d/cluster.conf", [])])

@@ -54,7 +54,6 @@ def apply(
     files = checks.expand(given)
     for path in files:
         checks.require_public(path)
-        checks.require_no_hidden_password(path)
     install = partial(apply_everywhere, ignores_absent_nodes=force) if all_nodes else _apply_here
     is_change = install(session, files, plan_id, is_dry=dry_run, may_replace=force)
     return ExitStatus.CHANGES_PENDING if dry_run and is_change else ExitStatus.SUCCESS

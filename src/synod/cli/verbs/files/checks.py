@@ -24,7 +24,7 @@ from synod.base.ids import is_unit_name
 from synod.cli.common.client import query
 from synod.config.edits import subject
 from synod.config.finding import Severity
-from synod.config.secrets import SAFE_WAY, is_out_of_reach, password_line, private_part
+from synod.config.secrets import SAFE_WAY, private_part, require_no_password
 from synod.config.settings import is_settings_file
 from synod.config.verify.linter import verify
 from synod.config.verify.view import SAMPLE_INSTANCE
@@ -63,7 +63,10 @@ def expand(given: Sequence[Path]) -> list[Path]:
 
 
 def read(files: Sequence[Path]) -> dict[str, bytes]:
-    """Return the contents by name. Raises UsageError for a missing file, or a bad or ambiguous name."""
+    """Return the contents by name.
+
+    Raises UsageError for a missing file, or a bad or ambiguous name, and RefusedError for a password.
+    """
     contents: dict[str, bytes] = {}
     for path in files:
         if not path.is_file():
@@ -77,6 +80,7 @@ def read(files: Sequence[Path]) -> dict[str, bytes]:
             raise UsageError(problem)
         with path.open("rb") as file:
             data = file.read(unit_syntax.FILE_BYTES_MAX + 1)
+        require_no_password(data, str(path))
         if contents.setdefault(name, data) != data:
             raise UsageError(f"two different files would be installed as '{name}'; give only one")
     return contents
@@ -93,18 +97,6 @@ def require_public(path: Path) -> None:
             f"'{part}' is private, but all users could read the installed file; nothing was installed; "
             f"{SAFE_WAY}; if there is none, run: chmod o+rX {shlex.quote(str(part))}"
         )
-
-
-def require_no_hidden_password(path: Path) -> None:
-    """Raise RefusedError for a file with a password that only a directory above protects, such as /root."""
-    if path.is_file() and is_out_of_reach(path):
-        with path.open("rb") as file:
-            line = password_line(unit_syntax.parse(file.read(unit_syntax.FILE_BYTES_MAX + 1), str(path)))
-        if line:
-            raise RefusedError(
-                f"{path}:{line}: all users could read this password in the installed file; nothing was "
-                f"installed; {SAFE_WAY}; if it is none, apply a copy in a directory that all users can read"
-            )
 
 
 @contextmanager

@@ -172,7 +172,9 @@ def _edit(directory: Path, drafts: Mapping[str, bytes], *, has_editor: bool) -> 
             path.parent.mkdir(exist_ok=True)
             path.parent.chmod(0o755)
         path.write_bytes(text)
-        path.chmod(0o644)  # as it will be installed, so that the linter warns of a password with any umask
+        path.chmod(
+            0o644
+        )  # as it will be installed, so that the linter's warnings do not depend on the umask
     if has_editor:
         chosen = (*map(os.environ.get, EDITOR_VARIABLES), *map(shutil.which, EDITORS))
         editor = next(filter(None, chosen), None)

@@ -16,6 +16,7 @@ from synod.cli.verbs.files.plan import Proposal, propose
 from synod.cli.verbs.sites.push_message import Push, PushedUnit, encode_push, version
 from synod.cli.verbs.sites.push_receiver import certificate_of, commit
 from synod.cli.verbs.sites.push_tree import differences, modified, staged
+from synod.config.secrets import require_no_password
 from synod.host.paths import Paths
 from synod.host.unit_files import path_of
 from synod.model.commands import Desired, NodeState
@@ -100,8 +101,9 @@ def _require_publishable(found: Proposal, files: Mapping[str, bytes]) -> None:
         raise UsageError(f"a push has at most {CHANGE_BYTES_MAX >> 10} KiB; select a ticket with --ticket")
     for name, node in modified(found.state, found.here, files).items():
         raise RefusedError(f"'{name}' was changed on {node} only; first use: synodctl apply --all-nodes")
-    for name in files:
-        require_public(path_of(Paths.from_environment(), name))
+    for name, data in files.items():
+        require_public(path := path_of(Paths.from_environment(), name))
+        require_no_password(data, str(path))
 
 
 def _send(session: Session, push: Push, values: Mapping[str, str]) -> bool:

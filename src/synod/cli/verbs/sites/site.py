@@ -48,7 +48,7 @@ def token(session: Session, ttl: int | None) -> None:
 
 @site.command()
 @click.argument("member", type=Address(), metavar="ADDR")
-@click.option("--token", "text", metavar="TOKEN", help="Token from 'synodctl site token'.")
+@click.option("--token", "text", metavar="TOKEN", help="Give the token here, where all users can see it.")
 @token_file_option
 @_name
 @click.option("--arbitrator", is_flag=True, help="This cluster only votes, and never holds a ticket.")

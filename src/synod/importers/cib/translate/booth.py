@@ -32,9 +32,7 @@ def translate_booth(booth: Companion, result: Translation) -> list[str]:
     result.commands.append(f"# At {first}: synodctl site init")
     for member in (*sites[1:], *arbitrators):
         option = " --arbitrator" if member.tag == "arbitrator" else ""
-        result.commands.append(
-            f"# At {_address(booth, member)}: synodctl site join NODE --token TOKEN{option}"
-        )
+        result.commands.append(f"# At {_address(booth, member)}: synodctl site join NODE{option}")
     hint = f"link them with the commented commands, where NODE belongs to {first}; see synod-sites(7)"
     result.incomplete.append(
         booth.remark(sites[0], f"{len(sites) + len(arbitrators)} members of booth", hint)
