@@ -53,6 +53,7 @@ HARMLESS = (
     "ExecStart=/bin/x --password=${PASSWORD} --token $TOKEN --url=db://me:${PASSWORD}@db/",
     "ExecStart=sh -c 'x --password \"$$(cat /etc/db)\"'",
     "ExecStart=/bin/x --password \\\n  ${PASSWORD}",
+    """HealthCheck=sh -c 'db_pass=$(cat /etc/db); x --password "$db_pass"'""",
     "ExecStart=systemctl --no-ask-password start x",
     "ExecStart=/bin/x --password --verbose --token-file db",
     "ExecStart=podman run --secret db --secret=web --user 1000:1000 -p 80:80 image",

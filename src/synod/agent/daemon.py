@@ -304,8 +304,9 @@ class Daemon:
         await self.degraded_mode.yield_lease(has_valid_grants=not has_void_grants)
 
     def warnings(self) -> list[str]:
-        """Return the problems of this machine that will keep the agent from working."""
-        return [*self._reserves.shortages(), *filter(None, [self._startup.warning()])]
+        """Return the problems of this machine that will keep the agent from doing its work."""
+        found = self._startup.warning(), *self._unit_monitor.warnings
+        return [*self._reserves.shortages(), *filter(None, found)]
 
     async def foreign_files(self, digests: Mapping[str, str]) -> list[str]:
         """Return the names of the foreign files that files with these digests would replace here."""

@@ -46,6 +46,7 @@ _BEFORE_PASSWORD: Final = (
 )
 _HARMLESS: Final = (
     r"""/|\\$|\w+://|(?:file|env):|`|\$+[{(]|\$+[A-Z_][A-Z0-9_]*\b|%[a-zA-Z]\b"""
+    rf"|\$\$\w|\$\w*{_TELLING_NAME}\b"
     r"""|(?i:yes|no|true|false|on|off|none|0|1)(?![^\s"',])"""
 )
 """A path, a continuation, a URL, a variable, a specifier or a boolean."""

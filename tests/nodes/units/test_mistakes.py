@@ -55,6 +55,17 @@ def test_a_mistake_prevents_starts_and_stops_nothing(cluster: Cluster, name: str
     cluster.wait(lambda: unit not in health(cluster), "the alarms end with the mistake")
 
 
+def test_the_health_names_an_annotation_of_a_whole_type(cluster: Cluster) -> None:
+    path = "/etc/systemd/system/timer.d/cluster.conf"
+    write = 'mkdir -p "${1%/*}"; echo "[X-Synod]" >"$1"; systemctl daemon-reload'
+    cluster.ok("node3", "sh", "-ec", write, "sh", path)
+    try:
+        cluster.wait(lambda: f"{path}:1:" in health(cluster), "the health names the file")
+    finally:
+        cluster.ok("node3", "sh", "-ec", 'rm -r "${1%/*}"; systemctl daemon-reload', "sh", path)
+    cluster.wait(lambda: path not in health(cluster), "the warning ends with the mistake")
+
+
 def test_other_users_get_no_command_line_of_a_check(cluster: Cluster) -> None:
     check = "HealthCheck=sh -c 'echo $0 >/run/checked-%N' "
     units = {

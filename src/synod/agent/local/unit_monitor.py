@@ -35,6 +35,7 @@ from synod.config.load import LoadedUnit
 from synod.config.mounts import MountSettings, mount_settings
 from synod.config.secrets import without_password
 from synod.config.unit_tree import UnitTree
+from synod.config.verify.files import type_wide
 from synod.config.verify.incremental import changed_units
 from synod.config.verify.ocf import missing_agents
 from synod.early.unit_names import template_of
@@ -162,6 +163,8 @@ class UnitMonitor:
         """Alias -> unit, for all units of this node, as of the last read."""
         self.templates: list[UnitName] = []
         """The annotated templates of this node, as of the last read."""
+        self.warnings: list[str] = []
+        """The annotations that belong to no unit, as of the last read. No alarm about a unit names them."""
         self.job_done: Callable[[UnitName], None] = lambda _: None
         """Gets each watched unit of which a job has succeeded."""
         self.called_off = asyncio.Event()
@@ -442,6 +445,7 @@ class UnitMonitor:
         await self._reader.rescan(_load_states(listing))
         tree = self._newest_tree = self._reader.tree
         self.aliases = {name: tree.index.resolve(name) for name in sorted(tree.index.aliases)}
+        self.warnings = [str(found) for found in type_wide(tree.index)]
         gated = self._generated.units()
         if gated is None:  # the generator has failed, or is running again
             gated = self._generated.saved_units()
