@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict, get_args
 
 from synod.api.validation import Rule, fields_of, list_of, number, text
-from synod.base.ids import is_node_name, is_ticket_name, is_unit_name
+from synod.base.ids import is_node_name, is_ticket_name, is_unit_name, node_name
 
 TicketOperation = Literal["grant", "revoke", "move", "standby", "activate"]
 
@@ -21,7 +21,7 @@ _TEXT: Final = text("a string")
 _NUMBER: Final = number("a number from 0 to 2^63 - 2", range((1 << 63) - 1))
 """SQLite and the log hold 2^63 - 1, which the history uses for "no end"."""
 _UNIT: Final = text("a unit name with its suffix", is_unit_name)
-_NODE: Final = text("a node name", is_node_name)
+_NODE: Final = text("a node name", is_node_name, fold=node_name)
 
 
 def _is_files(value: object) -> bool:

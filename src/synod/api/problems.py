@@ -13,8 +13,7 @@ from synod.base.health import Health, HealthWord
 
 NO_QUORUM: Final = "no quorum: nothing can be changed until a majority of voters is reachable"
 NO_MEMBER: Final = (
-    "this node is not a member of a cluster; try: synodctl init --name CLUSTER, "
-    "or: synodctl join ADDR --token TOKEN"
+    "this node is not a member of a cluster; try: synodctl init --name CLUSTER, or: synodctl join ADDR"
 )
 _PAUSED: Final = "paused: no automatic starts, stops, moves or recovery; end the pause with: synodctl resume"
 _NO_WATCHDOG: Final = "this node's watchdog does not run; see: systemctl status synod-watchdog.service"

@@ -16,10 +16,16 @@ class Rule:
     """The JSON values that a parameter may have."""
 
     def __init__(
-        self, noun: str, accepts: Callable[[object], bool], *, items: "Rule | None" = None, label: str = ""
+        self,
+        noun: str,
+        accepts: Callable[[object], bool],
+        *,
+        items: "Rule | None" = None,
+        label: str = "",
+        fold: Callable[[str], str] = str,
     ) -> None:
         """``noun`` follows "... is not", and ``label`` replaces the parameter's name in "... is missing"."""
-        self.noun, self.accepts, self.items, self.label = noun, accepts, items, label
+        self.noun, self.accepts, self.items, self.label, self.fold = noun, accepts, items, label, fold
 
     def check(self, value: object) -> None:
         """Raise UsageError for an invalid value. For a list, the error names the first invalid item."""
@@ -29,10 +35,22 @@ class Rule:
             for item in value:
                 self.items.check(item)
 
+    def folded(self, value: object) -> object:
+        """Return a valid value in the spelling that the handler gets."""
+        if self.items is not None and isinstance(value, list):
+            return list(map(self.items.folded, value))
+        return self.fold(value) if isinstance(value, str) else value
 
-def text(noun: str, accepts: Callable[[str], bool] = lambda _: True, *, label: str = "") -> Rule:
+
+def text(
+    noun: str,
+    accepts: Callable[[str], bool] = lambda _: True,
+    *,
+    label: str = "",
+    fold: Callable[[str], str] = str,
+) -> Rule:
     """Return the rule for some strings."""
-    return Rule(noun, lambda value: isinstance(value, str) and accepts(value), label=label)
+    return Rule(noun, lambda value: isinstance(value, str) and accepts(value), label=label, fold=fold)
 
 
 def number(noun: str, allowed: range) -> Rule:
@@ -76,4 +94,6 @@ def validate(method: str, declaration: type[ParamsT], given: Mapping[str, object
             raise UsageError(f"{rule.label or repr(name)} is missing")
         if value is not None:
             rule.check(value)
-    return cast(ParamsT, {name: value for name, value in given.items() if value is not None})
+    return cast(
+        ParamsT, {name: fields[name][0].folded(one) for name, one in given.items() if one is not None}
+    )

@@ -9,6 +9,7 @@ missing or rejected files leaves a level with only one of two power supplies. A 
 place in a level, in case the other file lacks Requires=.
 """
 
+import re
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -135,7 +136,7 @@ class FenceRegistry:
         if topology.levels:
             # "%n" can make two lines equal.
             lines = {
-                tuple(sorted({name.replace("%n", node) for name in names})): line
+                tuple(sorted({self._expand(name, node) for name in names})): line
                 for line, names in topology.levels
             }
             return [(names, topology.path, line) for names, line in lines.items()]
@@ -147,6 +148,14 @@ class FenceRegistry:
             return [(tuple(sorted(names)), rejected[0], 0)] if rejected else []
         last = files[-1]
         return [(tuple(sorted(names)), last.path, last.lines.get("Device.Requires", last.line_of(node)))]
+
+    def _expand(self, name: str, node: NodeName) -> str:
+        """Replace "%n" in a device's name by the node's name, in any spelling that a device has."""
+        pattern = f"(?i:{node})".join(map(re.escape, name.split("%n")))
+        plain = name.replace("%n", node)
+        return next(
+            (one for one in self._files if plain not in self._files and re.fullmatch(pattern, one)), plain
+        )
 
     def _errors(self, node: NodeName, names: tuple[str, ...], path: Path, line: int) -> Iterator[Finding]:
         """Yield why a level cannot be used. Take only the first: each test relies on those before it."""

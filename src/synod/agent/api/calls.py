@@ -13,6 +13,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar, overload
 from synod.agent.api.long_waits import LongWaits
 from synod.agent.local.control_socket import Client
 from synod.agent.local.disks import DiskService
+from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.runtime import RunningMember
@@ -56,6 +57,10 @@ class Agent(Protocol):
     @property
     def disks(self) -> DiskService:
         """The mounts that synod-disks.service watches."""
+
+    @property
+    def health_checks(self) -> HealthChecks:
+        """The checks of this node's units."""
 
     @property
     def recovery(self) -> Recovery:

@@ -4,7 +4,6 @@
 from synod.agent.api.calls import Call, Pending, serves
 from synod.agent.api.plans import public_image
 from synod.agent.api.unit_list import describe_units
-from synod.agent.local.health import check_settings
 from synod.api import methods
 from synod.api.parameters import (
     AdoptParams,
@@ -33,6 +32,7 @@ from synod.api.replies import (
 )
 from synod.base.errors import NoSuchObjectError, UsageError
 from synod.base.ids import NodeName, UnitName
+from synod.config.secrets import HIDDEN
 from synod.engine.protocol import requests
 from synod.engine.status import cluster as views
 from synod.model.commands import SetMask
@@ -86,6 +86,8 @@ async def show(call: Call, params: UnitParams) -> UnitDetails:
     unit, node = await _queried(call, params), call.member.node
     if (details := views.show(node, unit)) is None:
         raise NoSuchObjectError(node.state.absence(unit))
+    if call.client.is_restricted and (spec := details["spec"]) and spec["health_check"]:
+        spec["health_check"] = HIDDEN  # its file may be private
     return details
 
 
@@ -188,7 +190,7 @@ async def health_check(call: Call, params: CheckParams) -> HealthCheck | None:
     view = call.member.node.view
     if error != view.row(unit).job_notes.get(view.me, JobNote()).check_error:
         await call.member.ask(requests.NoteCheckError(unit=unit, error=error))
-    return check_settings(view.specs.get(unit))
+    return call.agent.health_checks.settings(unit)
 
 
 @serves(methods.HEALTH_CHECK_FAILED)

@@ -200,3 +200,14 @@ def test_refusals_for_the_running_cluster(
     ran = synodctl("simulate", *words.split())
     assert (ran.status > 0, ran.out, ran.err.count("\n")) == (True, "", 1)
     assert text in ran.err
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["Nodes=LB3", "AvoidNodes=LB1 Lb2", "Prefer=LB3:10", "Where=name=LB3", "Where=name!=LB1 name!=LB2"],
+)
+def test_node_names_have_any_case(synodctl: Synodctl, tmp_path: Path, line: str) -> None:
+    (directory := tmp_path / "units").mkdir()
+    write(directory, {"db.service": f"[X-Synod]\n{line}\n"})
+    ran = synodctl("simulate", "--nodes", "LB1,lb2,Lb3", "--kill", "LB3", str(directory))
+    assert re.search(r"(?m)^db\.service .* lb3\b", ran.out), ran.out + ran.err
