@@ -51,7 +51,9 @@ class Watched:
         with suppress(OSError, StopIteration):  # the program is killed at the end
             while True:
                 with self.server.accept()[0] as client, client.makefile() as lines:
-                    self.reports += methods.REPORT_DISKS.validate(json.loads(next(lines))["params"])["disks"]
+                    if (request := json.loads(next(lines)))["method"] != methods.REPORT_DISKS.name:
+                        continue
+                    self.reports += methods.REPORT_DISKS.validate(request["params"])["disks"]
                     client.sendall(json.dumps({"exit": 0, "data": [mount]}).encode() + b"\n")
 
     def sh(self, script: str) -> None:

@@ -34,6 +34,7 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import StartLocks
 from synod.log.protocol.effects import Persist
 from synod.log.raft.replication import Replication
+from synod.model import data
 from synod.model.commands import NodeState, Plan, Proof, SetDesired
 from synod.model.instances import Instances
 from synod.model.locks import LockTable
@@ -430,6 +431,11 @@ def syncs_nothing(patch: Patch) -> None:
 @breaks("log")
 def commits_alone(patch: Patch) -> None:
     patch.setattr(Replication, "committable", lambda self: self._state.log.stable)
+
+
+@breaks("2.9")
+def leaves_the_data_behind(patch: Patch) -> None:
+    patch.setattr(data, "confined_to", lambda row, placed=(): None)
 
 
 @breaks("3.19")

@@ -30,6 +30,7 @@ from synod.engine.node import Node
 from synod.engine.protocol.requests import Drain, PauseAll, Request, StartUnits, TicketRequest
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import RequestedRole, TicketVerb
+from synod.model.data_reports import Data
 from synod.model.rows import DEFAULT_LEASE_USEC
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.clock import Rng
@@ -38,6 +39,8 @@ from synod.sim.machine.unit_files import Behaviour
 
 GAP_USEC: Final = 3 * USEC_PER_SEC
 """An event that comes at least so long after the previous event waits for the verdicts on that."""
+DATA_CHANCE: Final = 0.15
+"""The fraction of single instances that keep data on their node's own disk."""
 _LASTING_SEC: Final = (0, 0, 0, 0, 10, 10, 20, 130)
 """How long an obstacle stays after the first verdict. In 130 s the retry pauses reach a minute."""
 _OUTAGE_SEC: Final = (0, 20, 20, 130, 130)
@@ -147,6 +150,9 @@ def draw_world(rng: Rng, seed: int, make_node: MakeNode) -> CheckedWorld:
         machine.behaviours.update(
             {one.unit: draw_behaviour(rng.fork("how", one.unit), one) for one in specs}
         )
+        for one in specs:
+            if one.instances == 1 and rng.fork("data", one.unit).chance(DATA_CHANCE):
+                machine.data[one.unit] = Data(unit=one.unit, local="/var/lib/data", is_certain=True)
         machine.enabled = [one.unit for one in specs if rng.fork("enabled", one.unit).chance(0.5)]
         machine.devices.update({name: "works" for name in names if has_devices and name != machine.name})
         machine.leases = (DEFAULT_LEASE_USEC,) if has_default_lease else machine.leases

@@ -8,6 +8,7 @@ from typing import Final, cast
 from simtest.checks.base import Checker, CopiesChecker, LogChecker, OrderChecker
 from simtest.checks.binds_to import BindsToChecker
 from simtest.checks.colocation import ColocationChecker
+from simtest.checks.data import DataChecker
 from simtest.checks.floating import FloatingChecker
 from simtest.checks.grants import GrantChecker
 from simtest.checks.healthy import HealthyChecker
@@ -94,6 +95,7 @@ class CheckedWorld(World):
         self.maintenance = MaintenanceChecker()
         self.healthy = HealthyChecker(self.machines, self.clock, self.network)
         self.floating = FloatingChecker(self.machines, self.healthy)
+        self.data = DataChecker()
         self.history = History(self.machines, self.clock, self.network)
         self.tally = Tally()
         self.sick: dict[tuple[NodeName, UnitName], tuple[ServiceManager, int]] = {}
@@ -115,6 +117,7 @@ class CheckedWorld(World):
             self.maintenance,
             self.healthy,
             self.floating,
+            self.data,
             *checkers,
         )
         for machine in self.machines.values():

@@ -21,6 +21,7 @@ from synod.agent.api.locks import LockService
 from synod.agent.api.restricted import Restricted
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer
+from synod.agent.local.data import DataService
 from synod.agent.local.disks import DiskService
 from synod.agent.local.health import HealthChecks
 from synod.agent.local.installer import Installer
@@ -173,6 +174,11 @@ class Daemon:
     def health_checks(self) -> HealthChecks:
         """The checks of this node's units."""
         return self._unit_monitor.health_checks
+
+    @property
+    def data(self) -> DataService:
+        """The services at whose data synod-disks.service looks."""
+        return self._unit_monitor.data
 
     async def run(self) -> None:
         """Serve until cancelled."""

@@ -108,6 +108,7 @@ class MoveParams(JobParams):
     """Without ``node``, the planner chooses the target."""
 
     node: NotRequired[Node | None]
+    force: NotRequired[Flag]
 
 
 class AdoptParams(UnitParams):
@@ -148,11 +149,36 @@ class SeenDisk(TypedDict):
     has_just_failed: Flag
 
 
-def _is_disk(value: object) -> bool:
-    rules = fields_of(SeenDisk)
+def _has_fields(value: object, kind: type) -> bool:
     return isinstance(value, dict) and all(
-        rule.accepts(value.get(name)) for name, (rule, _) in rules.items()
+        rule.accepts(value.get(name)) for name, (rule, _) in fields_of(kind).items()
     )
+
+
+def _is_disk(value: object) -> bool:
+    return _has_fields(value, SeenDisk)
+
+
+class FoundData(TypedDict):
+    """The result of a look at a service. ``Data`` and ``DataSeen`` of the engine describe the fields."""
+
+    unit: Unit
+    look: Number
+    local: Text
+    is_certain: Flag
+    remote: Text
+    shared: Text
+    fault: Text
+
+
+def _is_data(value: object) -> bool:
+    return _has_fields(value, FoundData)
+
+
+class DataParams(TypedDict):
+    """The results for the orders of the last reply."""
+
+    found: Annotated[Sequence[FoundData], list_of(Rule("the result of a look", _is_data))]
 
 
 class DisksParams(TypedDict):

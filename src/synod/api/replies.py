@@ -265,6 +265,28 @@ class WatchedMount(TypedDict):
     threshold: int
 
 
+class DataOrder(TypedDict):
+    """A look at a service. config/data.py describes the paths and the user."""
+
+    unit: str
+    look: int
+    state: list[str]
+    writable: list[str]
+    named: list[str]
+    user: str
+    is_batch: bool
+    since_usec: int
+    """The time of day from which a change of a file may be the unit's."""
+
+
+class DataOrders(TypedDict):
+    """The reply to ``report-data``."""
+
+    orders: list[DataOrder]
+    guarded: list[str]
+    """The mount points that are mounted only under a grant."""
+
+
 # Sites and tickets
 
 

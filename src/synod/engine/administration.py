@@ -46,7 +46,7 @@ from synod.model.commands import (
     SetAttribute,
 )
 from synod.model.state import Change
-from synod.planner.units.move import plan_move
+from synod.planner.units.move import plan_forced_move, plan_move
 
 TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The timeout for the commit of an administrator's command; long enough for several elections."""
@@ -103,7 +103,10 @@ class Administration:
         """Move a group, but only to a node that may run it now: a user does not expect a delayed move."""
         view = self._view
         reachable = list(filter(view.is_reachable, view.state.nodes))
-        move = plan_move(view.state, request.unit, request.node, reachable)
+        if request.is_forced and request.node is not None:
+            move = plan_forced_move(view.state, request.unit, request.node, reachable)
+        else:
+            move = plan_move(view.state, request.unit, request.node, reachable)
         if isinstance(move, str):
             self._reply(client, ExitStatus.REFUSED, move)
         else:

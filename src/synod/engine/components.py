@@ -69,6 +69,7 @@ from synod.engine.sites.owner import SiteOwner
 from synod.engine.sites.tenures import Tenures
 from synod.engine.sites.ticket_leases import TicketLeases
 from synod.engine.units.controllers import Controllers
+from synod.engine.units.data import LocalData
 from synod.engine.units.disks import LocalDisks
 from synod.engine.units.elections import Elections
 from synod.engine.units.exclusive import ExclusiveController
@@ -238,6 +239,7 @@ class Components:
         self.alarms: Final = LocalAlarms(
             view, self.proposals, self.stop_failures, self.drift, self.exclusive
         )
+        self.data: Final = LocalData(view, self.proposals, self.start_check, self.exclusive)
         self.disks: Final = LocalDisks(
             view,
             self.proposals,

@@ -366,6 +366,8 @@ class Node:
                 components.reporter.set_devices(event)
             case events.DisksSeen():
                 components.disks.handle(event, is_quorate=self.log_core.quorate)
+            case events.DataSeen():
+                components.data.handle(event)
             case events.TimeoutRead():
                 components.job_notes.timeout_read(event)
             case events.ForeignAddresses(units=units):
@@ -466,6 +468,7 @@ class Node:
             for unit in around:
                 # Check for an exit before the controller can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
+            components.data.reconcile(around)
             components.disks.reconcile(around, is_quorate=self.log_core.quorate)
             for unit in around:
                 components.controllers.reconcile(unit)

@@ -48,6 +48,7 @@ class UnitRouter:
                 self._view.jobs.job_done(done)
             case events.SpecsLoaded(specs=specs, units=units, errors=errors, started=started):
                 components.late.loaded(started)
+                components.data.load(event.services)
                 now = {spec.unit: spec for spec in specs}
                 changed = self._changed(event, now)
                 self._view.set_specs(now, errors)

@@ -81,6 +81,17 @@ def release_hint(row: Row) -> str:
     return f"{hint}; if you have copied it to NODE, run: synodctl move --force {row.unit} NODE"
 
 
+def defects(row: Row) -> list[str]:
+    """List what is wrong with the data of a unit on the nodes that have it now."""
+    found = []
+    for node in row.staying_on if row.data else ():
+        if node in row.data and row.data[node].fault:
+            found.append(f"on {node}, {row.data[node].fault}")
+        if text := obstacle(row, node, row.hosts()) if row.pin is None else "":
+            found.append(f"it is placed on {node}, but {text}")
+    return found
+
+
 def merged(row: Row, node: NodeName, seen: Data) -> Data:
     """Return what the log knows about a unit's data on a node, once it has the result of a look."""
     known = row.data.get(node, Data(unit=row.unit))

@@ -15,6 +15,7 @@ A violation's message begins with the name of its invariant. The numbered invari
 - I9: no unit stays on a node that a unit of its ColocateWith= has left.
 - I10: no healthy machine is fenced or reset.
 - I11: a floating unit gets a second instance only after a fault.
+- I12: no service starts without the data that it has written to a node's own disk.
 
 L1 to L3, the rules of liveness and of the health, are in simtest/judge.
 """

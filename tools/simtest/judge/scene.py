@@ -278,7 +278,11 @@ class Scene:
             yield Verdict.BLOCKED if has_ended else Verdict.UNDECIDED
         is_waiting = spec.shutdown_wait_usec != 0 and len(self.present) < len(self._machines)
         is_contested = any(self.is_wanted(name) is not False for name in conflicts(self.specs, unit))
-        if is_waiting or is_contested or not self.is_movable(unit) or not self.places(unit):
+        # A unit is bound to a node a moment before its first start there.
+        may_be_bound = unit not in self._world.data.holders and any(
+            unit in one.data for one in self._machines.values()
+        )
+        if may_be_bound or is_waiting or is_contested or not self.is_movable(unit) or not self.places(unit):
             yield Verdict.UNDECIDED
 
     def is_movable(self, unit: UnitName) -> bool:
@@ -350,6 +354,8 @@ class Scene:
     # Nodes
 
     def _allows(self, spec: UnitSpec, name: NodeName) -> bool:
+        if name not in (self._world.data.holders.get(spec.unit) or [name]):
+            return False
         is_listed = (not spec.nodes or name in spec.nodes) and name not in spec.avoid_nodes
         return is_listed and self._world.network.roles.get(name) is not RequestedRole.WITNESS
 

@@ -12,6 +12,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar, overload
 
 from synod.agent.api.long_waits import LongWaits
 from synod.agent.local.control_socket import Client
+from synod.agent.local.data import DataService
 from synod.agent.local.disks import DiskService
 from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
@@ -61,6 +62,10 @@ class Agent(Protocol):
     @property
     def health_checks(self) -> HealthChecks:
         """The checks of this node's units."""
+
+    @property
+    def data(self) -> DataService:
+        """The services at whose data synod-disks.service looks."""
 
     @property
     def recovery(self) -> Recovery:

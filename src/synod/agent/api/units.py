@@ -9,6 +9,7 @@ from synod.api.parameters import (
     AdoptParams,
     BusyMountParams,
     CheckParams,
+    DataParams,
     DisksParams,
     FailedCheckParams,
     JobParams,
@@ -22,6 +23,7 @@ from synod.api.parameters import (
     UnitsParams,
 )
 from synod.api.replies import (
+    DataOrders,
     Explanation,
     HealthCheck,
     UnitBounds,
@@ -163,7 +165,8 @@ async def move(call: Call, params: MoveParams) -> Pending[None]:
     """Move a unit, and those that are colocated with it."""
     unit, name = await _introduced(call, params), params.get("node")
     node = None if name is None else NodeName(name)
-    return call.submit(requests.MoveTo(unit=unit, node=node, is_waiting=params.get("wait", False)))
+    is_waiting, is_forced = params.get("wait", False), params.get("force", False)
+    return call.submit(requests.MoveTo(unit=unit, node=node, is_waiting=is_waiting, is_forced=is_forced))
 
 
 @serves(methods.RESET_FAILED)
@@ -218,6 +221,13 @@ async def report_disks(call: Call, params: DisksParams) -> list[WatchedMount]:
     """Pass a report of synod-disks.service to the engine, and return the mounts that it must watch."""
     call.agent.disks.take(params["disks"])
     return call.agent.disks.watched
+
+
+@serves(methods.REPORT_DATA)
+async def report_data(call: Call, params: DataParams) -> DataOrders:
+    """Pass on where synod-disks.service has found data, and return its next looks when they are due."""
+    call.agent.data.take(params["found"])
+    return await call.agent.data.next_orders()
 
 
 @serves(methods.MOUNT_BUSY)

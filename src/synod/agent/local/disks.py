@@ -36,19 +36,24 @@ class DiskService:
         """The reply to each report."""
         self._silent_sec = 0
         self._is_counting = False
+        self._has_services = False
+        """Whether data.py needs the service too."""
 
     def load(
         self,
         specs: Iterable[UnitSpec],
         mounts: Mapping[UnitName, MountSettings],
         parts: Mapping[UnitName, tuple[str, ...]],
+        *,
+        has_services: bool,
     ) -> None:
         """Replace this node's annotations and its mounts. ``parts`` has the form of Generated.parts()."""
         before, self._mounts, by_name = self.watched, mounts, {spec.unit: spec for spec in specs}
         pairs = ((unit, UnitName(owner)) for unit in mounts for owner in parts.get(unit) or (unit,))
         self._owners = {unit: owner for unit, owner in pairs if owner in by_name}
         self.watched = [_watched(unit, by_name[owner], mounts[unit]) for unit, owner in self._owners.items()]
-        if self.watched != before or (self.watched and self._silent_sec >= SILENCE_SEC):
+        is_new, self._has_services = has_services != self._has_services, has_services
+        if is_new or self.watched != before or (self.watched and self._silent_sec >= SILENCE_SEC):
             spawn(self._inform())
         if self.watched and not self._is_counting:
             self._is_counting, self._silent_sec = True, 0
@@ -70,7 +75,7 @@ class DiskService:
 
     async def _inform(self) -> None:
         try:
-            if not self.watched:
+            if not (self.watched or self._has_services):
                 await self._manager.stop_unit(SERVICE)
             elif (await self._manager.start_unit(SERVICE, "fail")).result == "done":
                 await self._manager.reload_unit(SERVICE, "fail")

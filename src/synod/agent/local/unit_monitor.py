@@ -19,6 +19,7 @@ from typing import Any, Final, TypeVar
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.address_interfaces import AddressInterfaces
 from synod.agent.local.clock import from_monotonic
+from synod.agent.local.data import DataService
 from synod.agent.local.device_waits import DeviceWaits
 from synod.agent.local.disks import DiskService
 from synod.agent.local.health import HealthChecks
@@ -119,6 +120,7 @@ class UnitMonitor:
         self.jobs = JobRunner(self.manager, feed)
         self.health_checks = HealthChecks(self.manager)
         self.disks = DiskService(self.manager, feed)
+        self.data = DataService(feed)
         self._address_interfaces = AddressInterfaces(feed)
         self._device_waits = DeviceWaits(self.manager)
         self._generated = generated
@@ -412,6 +414,8 @@ class UnitMonitor:
         self._reported, self._reported_tree, self._reloads_read = units, reader.tree.digest, reloads
         self._unread, self._differing = set(), []
         self._forgotten = set()
+        settings = self._mount_settings(mounts, has_new_files=listing is not None)
+        self.data.load(units, reader.host, (one.where for name, one in settings.items() if name in grants))
         self._feed(
             SpecsLoaded(
                 specs=tuple(specs),
@@ -422,11 +426,12 @@ class UnitMonitor:
                 started=started,
                 triggers=self._triggers(units),
                 edited=tuple(edited),
+                services={name: one.declares_data for name, one in self.data.settings.items()},
             )
         )
         self.health_checks.load(units)
         self._address_interfaces.load(units.values())
-        self.disks.load(specs, self._mount_settings(mounts, has_new_files=listing is not None), parts)
+        self.disks.load(specs, settings, parts, has_services=bool(self.data.settings))
 
     async def _rescan(self) -> tuple[Listing, Check]:
         """Look at the generator's output and the unit directories. Also return PID 1's units."""

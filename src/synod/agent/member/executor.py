@@ -46,6 +46,7 @@ class Executor:
         site_links: LinkPool,
         gossip: GossipService,
         jobs: JobRunner,
+        watch_data: Callable[[effects.WatchData], None],
         gate_files: GateFiles,
         journal: Journal,
         clients: Clients,
@@ -63,6 +64,7 @@ class Executor:
         self._site_links = site_links
         self._gossip = gossip
         self._jobs = jobs
+        self._watch_data = watch_data
         self._gate_files = gate_files
         self._journal = journal
         self._clients = clients
@@ -105,6 +107,8 @@ class Executor:
                 self._jobs.reset_failed(unit)
             case effects.Prepare(unit=unit):
                 self._jobs.prepare(unit)
+            case effects.WatchData():
+                self._watch_data(effect)
             case effects.RefreshUnit():
                 self._jobs.refresh(effect)
             case effects.ReadTimer(unit=unit):

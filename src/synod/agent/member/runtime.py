@@ -132,6 +132,7 @@ class RunningMember:
             site_links=self.sites.links,
             gossip=self._gossip_service,
             jobs=unit_monitor.jobs,
+            watch_data=unit_monitor.data.watch,
             gate_files=gate_files,
             journal=journal,
             clients=self,

@@ -205,15 +205,21 @@ def change_each(session: Session, method: Method[_JobT, None], jobs: list[_JobT]
 @unit_argument
 @click.argument("node", type=Node(), required=False)
 @click.option("--wait", is_flag=True, help="Wait until the units are active on the node, or cannot be.")
+@click.option("--force", is_flag=True, help="Declare that the local data of the units is on NODE now.")
 @request_options
 @pass_session
-def move(session: Session, unit: str, node: str | None, wait: bool) -> None:
+def move(session: Session, unit: str, node: str | None, wait: bool, force: bool) -> None:
     """Move a unit, and the units that are colocated with it, to another node.
 
     Without NODE, the cluster chooses the best other node. The units are not pinned there, and can
     still fail over.
     """
-    session.change(methods.MOVE, MoveParams(unit=unit, node=node, wait=wait), waits_for_units=wait)
+    params = MoveParams(unit=unit, node=node, wait=wait)
+    if force and node is None:
+        raise click.UsageError("--force needs NODE, the node that has the data now")
+    if force:
+        params["force"] = True
+    session.change(methods.MOVE, params, waits_for_units=wait)
 
 
 @click.command()

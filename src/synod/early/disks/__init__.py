@@ -5,5 +5,6 @@ The agent cannot do this itself: its sandbox hides the devices, and a disk that 
 
 - main: the loop, and the calls to the agent. engine/units/disks.py handles them.
 - device: whether a block device exists, its size, and who uses it.
+- data, data_evidence, storage: where services keep their data, and on what kind of storage.
 - io_check: the built-in check of a mounted file system.
 """

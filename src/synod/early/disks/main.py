@@ -20,6 +20,7 @@ import time
 from typing import TYPE_CHECKING, cast
 
 from synod.early.agent_call import call
+from synod.early.disks import data as service_data
 from synod.early.disks import device as devices
 from synod.early.disks.device import Device, Openers
 from synod.early.disks.io_check import IoCheck
@@ -211,6 +212,7 @@ def main(arguments: list[str]) -> int:
     if len(arguments) != 2:
         print("usage: synod-disks SOCKET", file=sys.stderr)
         return 2
+    service_data.start(arguments[1])
     events = Events()
     watcher, reported, report_at = Watcher(events), None, 0.0
     notify("READY=1")

@@ -136,6 +136,7 @@ class StartCheck:
         self.eligibility: Final = Eligibility(view)
         self._unprepared: Container[UnitName] = ()
         self._awaiting_disk: Container[UnitName] = ()
+        self._awaiting_data: Container[UnitName] = ()
         self._last_missing: dict[UnitName, UnitName] = {}
         """For each unit, the provider that was missing at the last check.
 
@@ -162,6 +163,10 @@ class StartCheck:
         """Keep a reference to the mounts whose device is missing, or is not known to be free."""
         self._awaiting_disk = units
 
+    def share_awaiting_data(self, units: Container[UnitName]) -> None:
+        """Keep a reference to the services for which the log does not know yet where their data is."""
+        self._awaiting_data = units
+
     # Whether a unit may start on this node now
 
     def may_start(self, unit: UnitName, *, is_running: bool = False) -> bool:
@@ -178,7 +183,8 @@ class StartCheck:
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
         has_bad_files = unit in self._view.errors or self._view.has_outdated_files
-        if not is_running and (has_bad_files or unit in self._awaiting_disk or self._is_apart(spec)):
+        awaits_storage = unit in self._awaiting_disk or unit in self._awaiting_data
+        if not is_running and (has_bad_files or awaits_storage or self._is_apart(spec)):
             return False
         if not is_running and (
             self._awaits_upgrade or self._awaits_stop_cause(unit) or self.has_conflict(unit)

@@ -39,6 +39,7 @@ from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
 from synod.log.relay.child import FAILOVER_USEC
+from synod.model import data
 from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import RequestedRole
 from synod.model.disk_rules import is_reserved
@@ -223,6 +224,8 @@ def _why_never(state: ClusterState, row: Row, hosts: list[NodeName], lacking: La
         return f"{cause} it stays down until it is started again"
     if row.lacks:
         return f"it needs {lack(row, state.tickets)}"
+    if data.confined_to(row) is not None:
+        return f"it stays with its data in {data.whereabouts(row)}"
     if len(hosts) < 2:
         has_others = len(eligible_nodes(row, state.nodes, state.specs)) >= 2
         partners = f" together with {', '.join(row.spec.colocate_with)}" if row.spec and has_others else ""

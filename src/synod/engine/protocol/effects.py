@@ -124,6 +124,17 @@ class ResetFailedUnit:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WatchData:
+    """Look where a service keeps its data, now and from time to time. Each result is a DataSeen."""
+
+    unit: UnitName
+    look: int
+    """The number that the results carry; 0 ends the looks."""
+    is_urgent: bool = False
+    """Whether a start waits for the first result."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Prepare:
     """Make PID 1 load the files of a unit that will start here as soon as another unit is up.
 
@@ -406,6 +417,7 @@ Effect = (
     | KillUnit
     | ResetFailedUnit
     | Prepare
+    | WatchData
     | RefreshUnit
     | WriteGrant
     | RemoveGrant

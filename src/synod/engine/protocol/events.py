@@ -16,6 +16,7 @@ from synod.gossip.messages import Attributes
 from synod.log.protocol.events import Answered
 from synod.log.protocol.messages import Message
 from synod.model.commands import FENCE_TIMEOUT_USEC, RequestedRole
+from synod.model.data_reports import Data
 from synod.model.disks import Disk
 from synod.model.local_locks import LocalLock
 from synod.model.spec import UnitSpec
@@ -257,6 +258,8 @@ class SpecsLoaded:
     """For each unit that has any: the annotated timers, sockets and paths of this node that activate it."""
     edited: tuple[UnitName, ...] = ()
     """The annotated units whose files have changed in any section since the previous event of this kind."""
+    services: Mapping[UnitName, bool] = field(default_factory=dict)
+    """The exclusive services that are watched for data, each with whether its files point to any."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -279,6 +282,16 @@ class DisksSeen:
     disks: tuple[DiskSeen, ...]
     unwatched: tuple[UnitName, ...] = ()
     """If the service has stopped reporting: the annotated units whose mounts it should watch."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataSeen:
+    """The result of a look that WatchData has requested."""
+
+    data: Data
+    look: int
+    is_unreadable: bool = False
+    """Whether ``data.fault`` is about a directory, and not about synod-disks.service."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -486,6 +499,7 @@ Event = (
     | SiteReceived
     | SiteLinkLost
     | DisksSeen
+    | DataSeen
     | TimeoutRead
     | TimerRead
     | StopFollowed

@@ -218,6 +218,7 @@ class MoveTo:
     unit: UnitName
     node: NodeName | None = None
     is_waiting: bool = False
+    is_forced: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

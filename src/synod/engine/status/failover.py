@@ -11,6 +11,7 @@ from dataclasses import replace
 from synod.base.ids import NodeName, UnitName
 from synod.engine.fencing.data_proof import manual_takeover
 from synod.engine.node import Node
+from synod.model import data
 from synod.model.commands import Desired, NodeState
 from synod.model.node_checks import pending_checks
 from synod.model.rows import NodeRow, Row, barred
@@ -94,6 +95,8 @@ def _lack_of_node(node: Node, row: Row, home: NodeName) -> str:
     """Return why no node but ``home`` could take an exclusive unit together with its partners, or ""."""
     if row.spec is None or row.is_left_alone:
         return "the cluster does not manage it"
+    if data.confined_to(row) == (home,):
+        return f"it stays with its data in {data.whereabouts(row)}"
     group, refusals = [row, *map(node.view.row, row.spec.colocate_with)], list[str]()
     for name, other in node.state.nodes.items():
         if other.is_worker and name != home:

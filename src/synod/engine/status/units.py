@@ -9,7 +9,7 @@ from synod.base.ids import NodeName
 from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.node import Node
 from synod.engine.status.failover import failover_obstacle
-from synod.model import adoption, disk_rules
+from synod.model import adoption, data, disk_rules
 from synod.model.commands import SKIPPED, AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_batch, is_failed
 from synod.model.node_names import unknown_nodes
@@ -36,6 +36,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         refusals = _refusals(node, row, summary)
         dangers = [*disk_rules.dangers(node.state.rows, row, node.state.nodes), *_site_outages(node, row)]
         notes = [text for text in dict.fromkeys((*dangers, *refusals, *defects)) if text not in summary]
+        notes += _data_notes(row, states, "; ".join((summary, *notes)))
         is_overdue = node.outages.is_overdue(row, result)
         late = ["it is past its time to start"] if is_overdue and _is_under_way(result, states) else []
         reason = "; ".join([summary, *late, *_limits(node, row), *notes, *_confirmations(node, row)])
@@ -191,6 +192,15 @@ def _limits(node: Node, row: Row) -> list[str]:
     return found
 
 
+def _data_notes(row: Row, states: States, said: str) -> list[str]:
+    """Name the local data of a unit, unless ``said`` does. If it is in the way, say how to release it."""
+    if not (where := data.whereabouts(row)):
+        return []
+    is_waiting = row.is_wanted and not states
+    found = [] if where in said else [f"it stays with its data in {where}"]
+    return [*found, data.release_hint(row)] if where in said or is_waiting else found
+
+
 def _confirmations(node: Node, row: Row) -> list[str]:
     """Name the way out for each grant on an unattended node, which may have lost its power unnoticed."""
     holders = (node.state.nodes[grant.node] for grant in row.grants.values())
@@ -235,7 +245,7 @@ def _defects(node: Node, row: Row, states: States) -> list[str]:
         have = "have" if len(others) > 1 else "has"
         drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
         found.append(f"{drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}")
-    found += _noted(node, row, states)
+    found += _noted(node, row, states) + data.defects(row)
     if row.spec is not None and not node.view.shared_tickets_of(row.unit):  # else other sites have nodes too
         unknown = unknown_nodes(row.spec, node.state.nodes).items()
         found += [f"its annotation names {name}, which is not a member ({hint})" for name, hint in unknown]

@@ -28,6 +28,7 @@ from synod.engine.protocol.requests import (
 from synod.gossip import events as gossip
 from synod.log.protocol.effects import Ask, CancelRequests, Persist
 from synod.model.commands import RequestedRole
+from synod.model.data_reports import Data
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
 from synod.sim.clock import Alarm, Rng, Timekeeper
@@ -81,6 +82,7 @@ class Machine(Protocol):
     files: UnitFiles
     locks: LockClients
     disks: dict[UnitName, events.DiskSeen]
+    data: dict[UnitName, Data]
     run: dict[str, int]
     members: dict[NodeName, RequestedRole]
     news_usec: int
@@ -426,6 +428,8 @@ class Agent:
                 self.bus.reset_failed(unit)
             case effects.Prepare():
                 pass  # the simulator does not model the loading of units
+            case effects.WatchData():
+                self.bus.watch_data(effect)
             case effects.RefreshUnit():
                 self.bus.refresh(effect)
             case effects.ReadTimer(unit=unit):

@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.protocol import effects, events
+from synod.model.data_reports import Data
 from synod.model.disks import Disk
 from synod.model.spec import UnitSpec
 from synod.model.stop_origin import StopOrigin
@@ -69,6 +70,7 @@ class Host(Protocol):
     """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
     is_reexecuting: bool
     disks: dict[UnitName, events.DiskSeen]
+    data: dict[UnitName, Data]
     bus_error: BusError | None
     run: dict[str, int]
 
@@ -160,7 +162,12 @@ class Bus:
         edited, self._host.files.edited = self._host.files.edited, ()
         self.hear(
             events.SpecsLoaded(
-                specs=specs, units=tuple(filter(None, units)), errors=errors, started=started, edited=edited
+                specs=specs,
+                units=tuple(filter(None, units)),
+                errors=errors,
+                started=started,
+                edited=edited,
+                services=dict.fromkeys(self._host.data, True),
             )
         )
         self.report_disks()
@@ -172,6 +179,11 @@ class Bus:
         mounts += [unit for unit, one in known.items() if one.part_of]
         if disks := tuple(known.get(unit) or events.DiskSeen(disk=Disk(unit=unit)) for unit in mounts):
             self.hear(events.DisksSeen(disks=disks))
+
+    def watch_data(self, effect: effects.WatchData) -> None:
+        """Look at a service once, as synod-disks.service does."""
+        if effect.look and (found := self._host.data.get(effect.unit)) is not None:
+            self.hear(events.DataSeen(data=found, look=effect.look, is_unreadable=bool(found.fault)))
 
     def _retry(self, unit: UnitName | None) -> None:
         def again() -> None:

@@ -21,6 +21,7 @@ from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
 from synod.log.raft.machine import Raft
 from synod.model.commands import FENCE_TIMEOUT_USEC, Origin, RequestedRole
+from synod.model.data_reports import Data
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.clock import Clock, DriftingClock, Rng, Timekeeper
@@ -101,6 +102,8 @@ class Machine:
         self.behaviours: dict[UnitName, Behaviour] = {}
         self.disks: dict[UnitName, events.DiskSeen] = {}
         """What synod-disks.service sees. A mount that is not listed has no block device."""
+        self.data: dict[UnitName, Data] = {}
+        """What it finds for the services whose files point to data. Set this before their annotations."""
         self.failing_checks: dict[UnitName, None] = {}
         """The units with NodeCheck= whose command fails on this machine."""
         self.counts_checks = True

@@ -22,6 +22,7 @@ from synod.model.commands import (
     SpecReport,
     TicketVerb,
 )
+from synod.model.data_reports import Data
 from synod.model.levels import SUPPORTED_LEVEL
 from synod.model.rows import NodeRow
 from synod.model.spec import UnitSpec
@@ -54,6 +55,8 @@ class ClusterModel:
     """A unit that is missing here or in ``stop_usec`` takes JOB_USEC."""
     stop_usec: Mapping[UnitName, int] = field(default_factory=dict)
     fence_usec: int = FENCE_USEC
+    data: Mapping[UnitName, Data] = field(default_factory=dict)
+    """What a look at a service finds on any node. The state has what the real nodes have found."""
 
     @property
     def online(self) -> tuple[NodeName, ...]:

@@ -153,6 +153,7 @@ class Simulation:
         machine.has_power = lambda target: self.world[target].is_on
         machine.switch_off = lambda target, _: self.world[target].power_cut()
         machine.counts_checks = False  # a result never changes here, and the counts may take hours
+        machine.data = dict(model.data)
         specs = model.state.specs
         machine.files.load({row.unit: specs.get(row.reports[name]) for row in rows if name in row.reports})
         machine.files.errors = {row.unit: row.errors[name] for row in rows if name in row.errors}

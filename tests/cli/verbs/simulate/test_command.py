@@ -211,3 +211,9 @@ def test_node_names_have_any_case(synodctl: Synodctl, tmp_path: Path, line: str)
     write(directory, {"db.service": f"[X-Synod]\n{line}\n"})
     ran = synodctl("simulate", "--nodes", "LB1,lb2,Lb3", "--kill", "LB3", str(directory))
     assert re.search(r"(?m)^db\.service .* lb3\b", ran.out), ran.out + ran.err
+
+
+def test_a_unit_with_a_state_directory_stays_on_its_node(synodctl: Synodctl, tmp_path: Path) -> None:
+    files = {"db.service": "[X-Synod]\nPrefer=node2:1\n[Service]\nStateDirectory=db\n"}
+    out = synodctl("simulate", "--kill", "node2", write(tmp_path, files)).out
+    assert "its data is in /var/lib/db on node2" in out

@@ -19,6 +19,7 @@ from synod.model.commands import Desired, ReportUnnamed, RequestedRole
 from synod.model.placement import Share
 from synod.sim.machine.bus import BusError
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
+from tests.scenarios.units.test_data import lose_b, running
 
 Patch = pytest.MonkeyPatch
 
@@ -375,3 +376,7 @@ def stop_after_a_disk_was_broken() -> None:
         world["c"].kill_agent()  # the next agent reads the log anew
         world.run(15 * SEC)
     outlast(world, 0)
+
+
+def power_loss_of_the_node_with_the_data() -> None:
+    lose_b(running())

@@ -14,20 +14,25 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from synod.base.errors import ConfigError, UsageError
-from synod.base.ids import NodeName, is_node_name, is_unit_name
+from synod.base.ids import NodeName, UnitName, is_node_name, is_unit_name
+from synod.config.data import data_settings
 from synod.config.dropins import scan
 from synod.config.finding import Severity
 from synod.config.load import LoadedUnit
 from synod.config.schema import ETCD, Settings
 from synod.config.settings import FILE_NAME, load_host, load_settings
+from synod.config.specifiers import Host
 from synod.config.verify.linter import load_all, verify
 from synod.config.verify.stop import SHIPPED_TEMPLATES
 from synod.config.verify.view import SAMPLE_INSTANCE
+from synod.early.mount_table import is_within
 from synod.early.unit_names import UNIT_TYPES, split_name
 from synod.early.unit_syntax import FILE_BYTES_MAX
 from synod.fence.config import SUFFIX, FenceDevice, parse_device
 from synod.model.attributes import NAME
 from synod.model.commands import Command, NodeState, RequestedRole
+from synod.model.data import may_bind
+from synod.model.data_reports import Data
 from synod.model.files.names import is_quadlet, stem_of
 from synod.model.ocf_rules import score_attribute
 from synod.model.rows import NodeRow
@@ -83,7 +88,9 @@ def read_directory(
             raise UsageError(f"--attribute: {problem}")
     oneshots = frozenset(unit.name for unit in units if unit.is_batch and unit.name.endswith(".service"))
     model = replace(new_cluster(rows.values(), specs, requests), timing=settings.timing(), oneshots=oneshots)
+    model = replace(model, data=dict(_local_data(units)))
     assumptions = {
+        "A directory that no mount unit covers is on each node's own disk.": bool(model.data),
         "The tickets that units need are granted.": bool(model.state.tickets),
         "Checks of nodes pass, unless --attribute sets them to 0.": any(
             spec.node_check and spec.health_check for spec in specs
@@ -92,6 +99,18 @@ def read_directory(
         "No fence device is auxiliary; synodctl verify checks that.": bool(fenced),
     }
     return model, [text for text, applies in assumptions.items() if applies]
+
+
+def _local_data(units: Sequence[LoadedUnit]) -> Iterator[tuple[UnitName, Data]]:
+    """Yield the services whose files name a directory for data outside the mounts."""
+    points = [point for unit in units if (point := unit.value("Mount", "Where"))]
+    for unit in units:
+        settings, spec = data_settings(unit, Host()), unit.annotation and unit.annotation.spec
+        if settings is None or not spec or not may_bind(spec):
+            continue
+        paths = (*settings.state, *settings.writable)
+        if local := [path for path in paths if not any(is_within(path, point) for point in points)]:
+            yield unit.name, Data(unit=unit.name, local=local[0], is_certain=local[0] in settings.state)
 
 
 def _default_nodes(
