@@ -130,10 +130,14 @@ HEIRS = (
 
 
 def test_a_dependent_without_the_ticket_is_down_when_it_expires() -> None:
-    world = Holder(DB, *HEIRS, OTHER)
-    world["c"].freeze_agent(5 * EXPIRY)  # no barrier reaches web
-    world.expire()
-    assert (where(world, "web"), where(world, "other")) == ("", "b")
+    world = Holder(replace(DB, failure_limit=0), *HEIRS, OTHER)
+    world["b"].services.crash(u("db"))  # so that no stop of db reaches its dependents
+    world.run(SEC)
+    assert where(world, "web") == "c"
+    world.is_renewing = False
+    world.run(world.renewed_at + takeover_usec(EXPIRY) - world.clock.now)
+    assert [where(world, name) for name in ("app", "web", "other")] == ["", "", "b"]
+    assert world.resets() == ""
 
 
 @pytest.mark.parametrize("expiry", [EXPIRY, 0], ids=["expiring", "manual"])
