@@ -12,6 +12,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.ocf import Mark, Members, Notification, Operation, Report, Volume
 from synod.model import commands as sites
 from synod.model import groups, inhibitors
+from synod.model.anchors import AnchorGrants
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     COMMAND_BYTES_MAX,
@@ -204,6 +205,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
     (ReportTimer(unit=DB, node=A, next_run=NextRun(service=DB, due_usec=7, revision=3), has_missed_run=True),
      "95ccbfaa64622e73657276696365a16193aa64622e736572766963650703c3"),
+    (AnchorGrants(node=A, units=(DB,), removes_until=7), "94cccba16191aa64622e7365727669636507"),
     (StartProviders(unit=DB, node=A, revision=3), "94ccc0aa64622e73657276696365a16103"),
     (NoOp(), "911d"),
     (RecordRequest(node=A, user="u", verb="v", subject="s", text="t"), "97cc89a161a175a176a173a174a0"),
@@ -396,7 +398,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 79
+TAGS_ASSIGNED = 80
 """The number of tags that were ever assigned. It never decreases."""
 
 

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from synod.base.codec import MalformedError
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model import commands
+from synod.model.anchors import AnchorGrants
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import Command, Desired, NodeState, Proof, RequestedRole, StopReason, TicketVerb
 from synod.model.data_reports import Data, ReportData
@@ -203,6 +204,7 @@ anything = st.one_of(
         commands.ReportUnnamed, node=nodes, unnamed=st.tuples(units), named=st.just(()) | st.tuples(units)
     ),
     builds(commands.SetMask, unit=units, is_masked=st.booleans(), may_stop=st.booleans()),
+    builds(AnchorGrants, node=nodes, units=st.tuples(units), removes_until=st.sampled_from((0, 9, 99))),
     builds(commands.StartProviders, unit=units, node=nodes, revision=st.just(0)),
     builds(
         ReportTimer,

@@ -61,6 +61,11 @@ def on(name: str, *nodes: str, **keys: object) -> UnitSpec:
     return spec(name, nodes=" ".join(nodes), **keys)
 
 
+def leased_on(name: str, node: str, **keys: object) -> UnitSpec:
+    """Allow only one node, but by Where=, so that the unit needs the lease (docs/safety.md, 3.22)."""
+    return spec(name, where=f"name={node}", **keys)
+
+
 def cluster(*specs: UnitSpec, nodes: str = "abc", seed: object = 0) -> CheckedWorld:
     """Return a formed cluster with these units on every node."""
     world = CheckedWorld(seed, nodes, specs)

@@ -44,7 +44,19 @@ from synod.model.placement import Share, Spread
 from synod.model.spec import UnitSpec
 from synod.planner.units.placer import Placer
 from synod.sim.machine.machine import Machine
-from tests.scenarios.helpers import MSEC, SEC, becomes, behave, node_of, on, spec, synodctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    behave,
+    leased_on,
+    node_of,
+    on,
+    spec,
+    synodctl,
+    u,
+    where,
+)
 
 A, B, C = map(NodeName, "abc")
 Steps = list[tuple[NodeName, tuple[Effect, ...]]]
@@ -286,7 +298,7 @@ def test_no_piece_moves_a_unit_that_an_earlier_piece_has_placed() -> None:
 
 
 def test_the_end_of_a_lease_stops_all_units_at_once() -> None:
-    world = formed((on(f"u{number}", "b") for number in range(20)), 1)
+    world = formed((leased_on(f"u{number}", "b") for number in range(20)), 1)
     start_all(world)
     wait_until_all_run(world)
     steps = record_steps(world)

@@ -37,6 +37,7 @@ from synod.engine.dependencies.restart_deps import RestartDependencies
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCauses
+from synod.engine.fencing.anchors import Anchors
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
@@ -231,6 +232,7 @@ class Components:
             view, lease, log.confirm, watchdog_deadline, lambda: log.core.backend.is_leaderless
         )
         self.lease_need: Final = LeaseNeed(view, self.lease, lambda: log_core.quorate)
+        self.anchors: Final = Anchors(view, self.proposals, saved)
         self.watchdog: Final = WatchdogControl(
             view, self.lease, self.lease_need, self.exclusive, watchdog_deadline
         )

@@ -20,6 +20,7 @@ Units:
 - providers: the providers that a takeover starts.
 - addresses: the start and the stop of an address that a unit gains or loses.
 - grants: grants, the targets of moves, and start locks.
+- anchors: the entry that frees grants from the lease.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.
 - node_checks, failback: what the results of NodeCheck= mean, and when a unit may fail back.
 - timers: the next run of a timer.

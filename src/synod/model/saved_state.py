@@ -42,6 +42,8 @@ class SavedExclusiveRun:
     """The last ``Grant.requested`` for which the unit was started, or was running already."""
     released_epoch: Epoch = _NO_EPOCH
     """In a cluster of two machines, the grant whose release was proposed."""
+    anchored_epoch: Epoch = _NO_EPOCH
+    """The grant under which the unit may run without the lease (docs/safety.md, 3.22)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,6 +159,12 @@ def deadlines_in(records: Mapping[UnitName, SavedState]) -> dict[UnitName, Saved
     """Return the deadlines by unit, from the records by file name."""
     found = {subject_of(name): one for name, one in records.items() if isinstance(one, SavedDeadline)}
     return {unit: one for unit, one in found.items() if one.reset_at}
+
+
+def anchors_in(records: Mapping[UnitName, SavedState]) -> dict[UnitName, Epoch]:
+    """Return the units that need no lease, each with the epoch of its grant."""
+    runs = ((unit, one) for unit, one in records.items() if isinstance(one, SavedExclusiveRun))
+    return {unit: one.anchored_epoch for unit, one in runs if one.anchored_epoch}
 
 
 def non_default_fields(record: SavedState) -> dict[str, object]:

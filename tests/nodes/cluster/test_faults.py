@@ -343,7 +343,7 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
     boot = running.ok("node1", "cat", "/proc/sys/kernel/random/boot_id")
     with running.units({"solo.service": SOLO}):
         isolate(running, "node1")
-        running.wait(lambda: not running.active("db.service"), "node1 gives up what others might run")
+        running.wait(lambda: not running.path("node1", "/run/synod/lease").exists(), "its lease is expiring")
         assert running.systemctl("node1", "start", "solo.service") != 0
         assert running.property("node1", "solo.service", "ActiveState") == "inactive"
         reason = "waiting for the cluster to commit the request"
@@ -356,10 +356,9 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
         assert running.run("node1", "synodctl", "status").returncode == 8
         running.lab.heal()
         running.settle()
-        running.wait(lambda: running.active("db.service") == ["node1"], "db is back")
-        running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
+        running.wait(lambda: running.active("db.service") == ["node1"], "db runs")
+        running.wait(lambda: running.active("web.service") == ["node2"], "web runs")
         assert running.show("solo.service")["desired"] != "started"
-    # The orderly stop finished before the watchdog expired, so the machine was not reset.
     assert running.ok("node1", "cat", "/proc/sys/kernel/random/boot_id") == boot
 
 
@@ -367,7 +366,8 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
 def test_the_stop_of_a_provider_without_power_stops_what_requires_it(running: Cluster) -> None:
     running.lab.kill("node1")
     running.wait(lambda: running.states()["node1"] != "online", "node1 is missed")
-    running.ok("node3", "synodctl", "stop", "--wait", "db.service")
+    stop = running.run("node3", "synodctl", "stop", "--wait", "db.service")
+    assert "db.service may still run on node1" in stop.stderr
     running.wait(lambda: not running.active("web.service"), "web is down")
     running.repair()
     running.ok("node3", "systemctl", "start", "db.service")

@@ -135,6 +135,21 @@ def test_a_bus_that_refuses_all_calls_is_bypassed(booted: Cluster) -> None:
     drop(booted, "db")
 
 
+def test_a_unit_that_no_other_node_may_run_outlasts_an_outage_of_the_network(booted: Cluster) -> None:
+    booted.repair()
+    name = "pinned.service"
+    with booted.units(
+        {name: f"[X-Synod]\nNodes={HOME}\n[Service]\n{ONESHOT}ExecStop=/bin/sleep {FAST_LEASE_SEC}\n"}
+    ):
+        booted.ok("node1", "synodctl", "start", "--wait", name)
+        booted.wait(lambda: HOME not in booted.armed(), "it needs no watchdog")
+        before = booted.invocation(HOME, name)
+        with booted.isolated(NODES):
+            booted.stays(lambda: booted.lab.is_on(HOME), "its node stays up", 2 * FAST_LEASE_SEC)
+        booted.settle()
+        assert (booted.active(name), booted.invocation(HOME, name)) == ([HOME], before)
+
+
 @pytest.mark.parametrize("verb", ["poweroff", "reboot"])
 def test_a_shutdown_after_a_stop_of_the_agent_moves_the_units(booted: Cluster, verb: str) -> None:
     start(booted, "db")

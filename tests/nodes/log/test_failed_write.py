@@ -24,7 +24,7 @@ def free_space(cluster: Cluster) -> None:
 def test_failed_writes_stop_units_only_if_they_last(new_lab: Cluster) -> None:
     cluster = new_lab
     join_all(cluster, is_fast=False)
-    cluster.install(db_service=f"[X-Synod]\nNodes={NODE}\n[Service]\nExecStart=/bin/sleep infinity\n")
+    cluster.install(db_service=f"[X-Synod]\nWhere=name={NODE}\n[Service]\nExecStart=/bin/sleep infinity\n")
     with small_file_system(cluster, "/var/lib/synod"):
         cluster.ok("node1", "systemctl", "start", DB)
         before = cluster.invocation(NODE, DB)

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.system, FAST_LEASE]
 LOG = "/var/lib/synod/log"
 TCP_LISTEN, UDP_OPEN = "0A", "07"
 """States of sockets in /proc/net."""
-SEAT = "[X-Synod]\nNodes=node3\n[Service]\nExecStart=/bin/sleep infinity\n"
+SEAT = "[X-Synod]\nWhere=name=node3\n[Service]\nExecStart=/bin/sleep infinity\n"
 FLIP = """
 import sys
 with open(sys.argv[1], "r+b") as file:

@@ -149,7 +149,9 @@ def test_a_cluster_that_is_founded_takes_over_what_runs(cluster: Cluster) -> Non
         cluster.wait(lambda: held(cluster, "node5", node="node5"), "it is granted where it runs")
         assert cluster.invocation("node5", "old.service") == before
         is_armed = ("grep", "-q", "[1-9]", "/run/synod/watchdog-deadline")
-        cluster.wait(lambda: cluster.run("node5", *is_armed).returncode == 0, "the watchdog is armed")
+        cluster.wait(
+            lambda: cluster.run("node5", *is_armed).returncode == 1, "a single node needs no watchdog"
+        )
         cluster.ok("node5", "systemctl", "restart", "old.service")
         assert cluster.invocation("node5", "old.service") != before
     finally:

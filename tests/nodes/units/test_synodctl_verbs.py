@@ -206,7 +206,7 @@ def test_a_move_does_not_wait_for_a_wanted_provider_that_stays_down(cluster: Clu
 
 def test_a_per_node_unit_arms_no_watchdog_under_a_new_agent(cluster: Cluster) -> None:
     """With one, a loss of the quorum would reset the node."""
-    with cluster.units({"base.service": BASE, "one.service": f"[X-Synod]\nNodes=node2\n{SERVICE}"}):
+    with cluster.units({"base.service": BASE, "one.service": f"[X-Synod]\nWhere=name=node2\n{SERVICE}"}):
         cluster.ok("node2", "systemctl", "start", "base.service", "one.service")
         cluster.ok("node2", "systemctl", "restart", "synod.service")
         cluster.wait(lambda: "node2" in cluster.armed(), "it is armed")

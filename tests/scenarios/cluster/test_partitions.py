@@ -17,6 +17,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    leased_on,
     on,
     row,
     said,
@@ -32,7 +33,8 @@ from tests.scenarios.helpers import (
 
 
 def test_without_a_quorum_a_stop_is_local_and_reported_as_such() -> None:
-    world = web_on_b_and_db_on_a()
+    world = cluster(leased_on("db", "a"), on("web", "b", requires="db", after="db"))
+    world.run(3 * SEC)  # until there are three voters
     systemctl(world, "c", "start", "web")
     world["b"].power_cut()
     world["c"].power_cut()
@@ -44,7 +46,8 @@ def test_without_a_quorum_a_stop_is_local_and_reported_as_such() -> None:
 
 
 def test_without_a_quorum_exclusive_units_stop_and_come_back_with_it() -> None:
-    world = web_on_b_and_db_on_a()
+    world = cluster(leased_on("db", "a"), on("web", "b", requires="db", after="db"))
+    world.run(3 * SEC)  # until there are three voters
     systemctl(world, "c", "start", "web")
     world["b"].power_cut()
     world["c"].power_cut()

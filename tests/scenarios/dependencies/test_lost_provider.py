@@ -5,7 +5,19 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import StartUnits, StopUnits
-from tests.scenarios.helpers import MSEC, SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    behave,
+    cluster,
+    leased_on,
+    on,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 BOTH = pytest.mark.parametrize("instances", [1, None])
 STOP = StopUnits(unit=u("db"), is_waiting=True)
@@ -13,7 +25,10 @@ STOP = StopUnits(unit=u("db"), is_waiting=True)
 
 def running(instances: int | None, *nodes: str, key: str = "requires", db: int | None = 1) -> CheckedWorld:
     web = on("web", "c", instances=instances, after="db", **{key: "db"})
-    world = cluster(on("db", *nodes, instances=db), web)
+    is_single = len(nodes) == 1
+    world = cluster(
+        leased_on("db", *nodes, instances=db) if is_single else on("db", *nodes, instances=db), web
+    )
     for name in ("db", "web"):
         assert synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True)).status == 0
     world.run(SEC)
@@ -45,7 +60,9 @@ def test_its_node_has_no_power(instances: int | None, seconds: int, key: str) ->
 def test_its_node_loses_power_before_the_log_knows_that_both_are_up(
     instances: int | None, node: str
 ) -> None:
-    world = cluster(on("db", node), on("web", "c", instances=instances, requires="db", after="db"))
+    world = cluster(
+        leased_on("db", node), leased_on("web", "c", instances=instances, requires="db", after="db")
+    )
     world.run(3 * SEC)
     world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
     world.run_until(lambda: where(world, "web") == "c", "web is up")

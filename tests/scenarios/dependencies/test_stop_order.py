@@ -13,7 +13,19 @@ from synod.engine.dependencies.graph import reachable_hosts
 from synod.engine.protocol.requests import Drain
 from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
-from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, node_of, on, systemctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    behave,
+    cluster,
+    leased_on,
+    node_of,
+    on,
+    systemctl,
+    u,
+    where,
+)
 
 SLOW_USEC: Final = 3 * SEC
 """The stop time of the later unit: longer than the wait for a unit without a stop job."""
@@ -140,7 +152,7 @@ def test_two_stops_do_not_wait_for_each_other() -> None:
 
 
 def test_a_node_that_loses_its_lease_ignores_the_stop_order() -> None:
-    world = cluster(on("db", "b"), on("web", "c", after="db", instances=None), nodes="abcde")
+    world = cluster(leased_on("db", "b"), leased_on("web", "c", after="db", instances=None), nodes="abcde")
     systemctl(world, "b", "start", "db")
     systemctl(world, "c", "start", "web")
     behave(world, "web", stop_usec=60 * SEC)

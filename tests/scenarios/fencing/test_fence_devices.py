@@ -15,6 +15,7 @@ from tests.scenarios.helpers import (
     behave,
     cluster,
     demand_devices,
+    leased_on,
     node_of,
     on,
     said,
@@ -46,7 +47,7 @@ def test_with_a_device_units_run_on_without_a_quorum_and_move_when_it_confirms()
 @pytest.mark.parametrize("cure", ["a device", "a word", "a word about a node whose lease is over"])
 def test_a_conflict_with_a_unit_that_a_lost_node_may_still_run(cure: str) -> None:
     """No lease stops a per-node unit. That takes a fence device or an administrator."""
-    world = cluster(spec("db", instances=None), on("web", "b", conflicts="db"), on("app", "c"))
+    world = cluster(spec("db", instances=None), leased_on("web", "b", conflicts="db"), leased_on("app", "c"))
     world.run(3 * SEC)
     if cure == "a device":
         with_devices(world, "c", "works", "a", "b")

@@ -18,6 +18,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    leased_on,
     node_of,
     on,
     premise,
@@ -96,7 +97,7 @@ def test_an_address_that_is_gone_needs_no_reset_although_pid_1_is_late(leak_usec
 @pytest.mark.parametrize("outage_msec", [4100, 4400, 4700])
 def test_such_an_address_runs_again_under_the_watchdog_after_a_renewal(outage_msec: int) -> None:
     address = "synod-address@vip"
-    world = running(DB, on(address, "b"))
+    world = running(DB, leased_on(address, "b"))
     behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
     cut_off(world)
     world.run(outage_msec * MSEC)
@@ -109,7 +110,7 @@ def test_such_an_address_runs_again_under_the_watchdog_after_a_renewal(outage_ms
 @pytest.mark.parametrize("outage_msec", [2300, 2700, 3500, 4500, 30_000])
 def test_many_addresses_end_at_the_stop_age_and_come_back(outage_msec: int) -> None:
     addresses = [f"synod-address@vip{number}" for number in range(ORDERLY_ADDRESSES_MAX + 1)]
-    world = running(DB, *(on(address, "b") for address in addresses))
+    world = running(DB, *(leased_on(address, "b") for address in addresses))
     for address in addresses:
         behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
     cut_off(world)
@@ -124,7 +125,7 @@ def test_many_addresses_end_at_the_stop_age_and_come_back(outage_msec: int) -> N
 @pytest.mark.parametrize(("stop_msec", "is_db_first"), [(300, True), (1800, False)])
 def test_many_addresses_give_other_units_a_bounded_head_start(stop_msec: int, is_db_first: bool) -> None:
     addresses = [f"synod-address@vip{number}" for number in range(ORDERLY_ADDRESSES_MAX + 1)]
-    world = running(DB, *(on(address, "b") for address in addresses))
+    world = running(DB, *(leased_on(address, "b") for address in addresses))
     behave(world, "db", "b", has_stop_command=True, stop_usec=stop_msec * MSEC)
     for address in addresses:
         behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
@@ -162,7 +163,7 @@ def test_a_provider_does_not_wait_for_a_slow_dependent_until_the_reset(dependent
 @pytest.mark.parametrize("is_starting", [False, True])
 @pytest.mark.parametrize("outage_msec", [2500, 3400, 3700, 4000, 4300])
 def test_a_unit_runs_again_after_a_renewal_around_the_kill(outage_msec: int, is_starting: bool) -> None:
-    world = running(on("db", "b"))
+    world = running(leased_on("db", "b"))
     behave(world, "db", "b", stop_usec=6 * SEC)
     if is_starting:
         systemctl(world, "b", "stop", "db")
@@ -178,7 +179,7 @@ def test_a_unit_runs_again_after_a_renewal_around_the_kill(outage_msec: int, is_
 
 
 def test_a_kill_that_is_observed_after_the_renewal_is_no_failure() -> None:
-    world = running(on("db", "b"), lease=40 * SEC)
+    world = running(leased_on("db", "b"), lease=40 * SEC)
     systemctl(world, "b", "stop", "db")
     behave(world, "db", "b", start_usec=80 * SEC, stop_usec=80 * SEC)
     world.systemctl("a", "start", u("db"))
@@ -212,7 +213,7 @@ def test_without_a_running_watchdog_the_end_of_the_lease_is_no_proof() -> None:
 
 
 def test_no_exclusive_unit_starts_before_the_watchdog_runs() -> None:
-    world = cluster(on("db", "b"))
+    world = cluster(leased_on("db", "b"))
     world["b"].set_watchdog_running(is_running=False)
     world.systemctl("a", "start", u("db"))
     world.run(3 * SEC)
@@ -300,7 +301,7 @@ def test_an_armed_watchdog_stops_the_units_although_it_is_not_announced() -> Non
 
 def test_a_stop_for_the_lease_continues_if_the_agent_dies_after_its_reply_to_the_hold() -> None:
     """b cannot reach the dependent's node, so the checker of I3 must accept that db stops first."""
-    world = running(DB, on("web", "a", requires="db", after="db"))
+    world = running(DB, leased_on("web", "a", requires="db", after="db"))
     machine, moved = world["b"], world["b"].moved
 
     def kill_after_the_hold(unit: UnitName, old: str, new: str) -> None:

@@ -17,6 +17,7 @@ from tests.scenarios.helpers import (
     behave,
     cluster,
     gate_text,
+    leased_on,
     on,
     premise,
     row,
@@ -72,7 +73,7 @@ def test_an_agent_killed_at_any_moment_of_a_stop(victim: str, delay: int) -> Non
 @pytest.mark.parametrize("victims", ["a", "b", "c", "ab", "abc"])
 @pytest.mark.parametrize(("home", "need"), [("b", "requires"), ("b", "binds_to"), ("a", "binds_to")])
 def test_agents_killed_while_all_is_up_change_nothing(victims: str, home: str, need: str) -> None:
-    world = cluster(on("db", "a"), on("web", home, **{need: "db", "after": "db"}))
+    world = cluster(leased_on("db", "a"), on("web", home, **{need: "db", "after": "db"}))
     world.run(3 * SEC)
     systemctl(world, "c", "start", "web")
     order = Order(world)
@@ -126,7 +127,7 @@ def test_an_agent_that_is_stopped_leaves_its_units_alone_and_comes_back_for_a_st
 
 @pytest.mark.parametrize("delay", [0, 10, 50, 200])
 def test_the_leader_dies_during_a_start(delay: int) -> None:
-    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"), seed=delay)
+    world = cluster(leased_on("db", "b"), leased_on("web", "c", requires="db", after="db"), seed=delay)
     world.run(3 * SEC)
     assert leader_name(world) == "a"
     behave(world, "db", start_usec=100 * MSEC)
@@ -256,7 +257,7 @@ def test_a_link_that_is_cut_one_way_changes_the_leader_only(source: str, target:
 
 def test_the_last_report_of_an_unreachable_provider_starts_nothing() -> None:
     """Its node gives it up for the want of a lease; this one's own link is down, so it concludes nothing."""
-    world = cluster(on("db", "b"), spec("all", instances=None, requires="db", after="db"), nodes="ab")
+    world = cluster(leased_on("db", "b"), spec("all", instances=None, requires="db", after="db"), nodes="ab")
     with_one_voter(world)
     systemctl(world, "a", "start", "db")
     assert where(world, "db") == "b"
@@ -273,7 +274,7 @@ def test_the_last_report_of_an_unreachable_provider_starts_nothing() -> None:
 @pytest.mark.parametrize("delay", [0, 500, 1000, 2000])
 def test_a_stopping_agent_disarms_a_watchdog_that_is_just_being_armed(delay: int) -> None:
     """It would reset the machine a few seconds later."""
-    world = cluster(on("db", "c"))
+    world = cluster(leased_on("db", "c"))
     world.run(3 * SEC)
     world.systemctl("a", "start", u("db"))
     world.run_until(lambda: row(world, "db").grant_on(NodeName("c")) is not None, "c has the grant")
@@ -310,7 +311,7 @@ def test_the_provider_s_node_is_powered_off() -> None:
 
 
 def test_units_of_a_node_that_is_powered_off_move() -> None:
-    world = cluster(DB, on("web", "c", requires="db", after="db"))
+    world = cluster(DB, leased_on("web", "c", requires="db", after="db"))
     world.run(3 * SEC)
     systemctl(world, "c", "start", "web")
     home = where(world, "db")
@@ -368,7 +369,7 @@ def test_a_boot_does_not_override_a_stop() -> None:
 
 
 def test_a_broken_disk_takes_its_node_out_and_no_other() -> None:
-    world = cluster(on("db", "b"))
+    world = cluster(leased_on("db", "b"))
     world.run(3 * SEC)
     world["a"].disk.is_broken = True
     systemctl(world, "c", "start", "db")
@@ -379,8 +380,8 @@ def test_a_broken_disk_takes_its_node_out_and_no_other() -> None:
 
 
 def test_a_start_gives_up_after_its_timeout_and_says_what_it_waited_for() -> None:
-    web = on("web", "b", requires="db", after="db", dependency_timeout_usec=3 * SEC)
-    world = cluster(on("db", "a"), web)
+    web = leased_on("web", "b", requires="db", after="db", dependency_timeout_usec=3 * SEC)
+    world = cluster(leased_on("db", "a"), web)
     behave(world, "db", start_usec=60 * SEC)
     call = systemctl(world, "c", "start", "web")
     assert call.status == 1
@@ -390,7 +391,7 @@ def test_a_start_gives_up_after_its_timeout_and_says_what_it_waited_for() -> Non
 
 
 def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:
-    world = cluster(on("db", "b"))
+    world = cluster(leased_on("db", "b"))
     world.run(3 * SEC)
     with_devices(world, "b", "works", "a")
     systemctl(world, "a", "start", "db")
@@ -408,7 +409,7 @@ def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:
 
 
 def test_an_agent_that_reads_an_old_log_disarms_only_after_the_stops() -> None:
-    world = cluster(on("db", "b"), nodes="ab")
+    world = cluster(leased_on("db", "b"), nodes="ab")
     with_one_voter(world)
     with_devices(world, "b", "works", "a")
     systemctl(world, "a", "start", "db")

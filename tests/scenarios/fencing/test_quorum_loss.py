@@ -17,6 +17,7 @@ from tests.scenarios.helpers import (
     SEC,
     cluster,
     demand_devices,
+    leased_on,
     node_of,
     row,
     said,
@@ -107,7 +108,7 @@ def test_a_reachable_dependent_stops_first(node: str, meanwhile: str) -> None:
 
 @pytest.mark.parametrize("stops", [False, True])
 def test_without_a_device_every_unit_with_a_grant_stops(stops: bool) -> None:
-    world = cluster(spec("db", nodes="a", stops_without_quorum=stops))
+    world = cluster(leased_on("db", "a", stops_without_quorum=stops))
     world.run(3 * SEC)  # until there are three voters
     systemctl(world, "a", "start", "db")
     scatter(world)
@@ -161,7 +162,7 @@ def test_a_start_that_waits_for_a_conflicting_unit_continues_when_its_node_is_ba
 
 
 def test_a_per_node_unit_outlives_an_incarnation_in_the_log_as_well() -> None:
-    world = cluster(spec("db", nodes="a"), spec("cache", nodes="a", instances=None))
+    world = cluster(leased_on("db", "a"), spec("cache", nodes="a", instances=None))
     world.run(3 * SEC)
     for name in ("db", "cache"):
         systemctl(world, "a", "start", name)

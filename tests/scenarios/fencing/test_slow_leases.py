@@ -4,11 +4,11 @@
 import pytest
 
 from simtest.world import CheckedWorld
-from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, node_of, on, systemctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, leased_on, node_of, systemctl, u, where
 
 
 def running() -> CheckedWorld:
-    world = cluster(on("db", "b"))
+    world = cluster(leased_on("db", "b"))
     assert systemctl(world, "a", "start", "db").status == 0
     world.run(2 * SEC)
     return world

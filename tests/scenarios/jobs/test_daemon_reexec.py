@@ -8,7 +8,20 @@ from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import hold_of
 from synod.sim.machine.unit_files import GRANT
-from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, on, row, spec, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    cluster,
+    leased_on,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 
 def run_until_asked(world: CheckedWorld, what: str) -> list[str]:
@@ -43,7 +56,7 @@ def test_an_unanswered_start_job_is_repeated_if_pid_1_never_queued_it(*, is_take
 @pytest.mark.parametrize("seed", range(5))
 def test_an_unanswered_stop_job_is_not_a_user_s_request(seed: int) -> None:
     """The lease is back when the hold's question is understood."""
-    world = cluster(on("db", "b"), seed=seed)
+    world = cluster(leased_on("db", "b"), seed=seed)
     world.run(3 * SEC)
     systemctl(world, "c", "start", "db")
     world.network.isolate(lambda name: name == "b", tuple(world.machines))

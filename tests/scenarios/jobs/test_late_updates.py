@@ -24,6 +24,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    leased_on,
     node_of,
     on,
     premise,
@@ -168,7 +169,7 @@ def test_a_gate_that_waits_says_why_the_await_beside_it_was_refused() -> None:
 @pytest.mark.parametrize("verb", ["stop", "restart"])
 def test_a_provider_cut_off_from_the_log_waits_for_unknown_dependents(verb: str) -> None:
     """Until its lease runs out, and with it the word that nobody takes over."""
-    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
+    world = cluster(leased_on("db", "b"), leased_on("web", "c", requires="db", after="db"))
     becomes(world, lambda: voters(world) == ("a", "b", "c"), "all vote")
     assert systemctl(world, "b", "start", "db").status == 0
     world.network.isolate(lambda name: name == "b", tuple(world.machines))

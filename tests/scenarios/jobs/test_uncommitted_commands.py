@@ -21,6 +21,7 @@ from tests.scenarios.helpers import (
     behave,
     cluster,
     gate_text,
+    leased_on,
     node_of,
     on,
     premise,
@@ -205,7 +206,7 @@ def test_a_gate_that_never_asks_does_not_hold_up_the_stop(monkeypatch: pytest.Mo
 
 
 def test_a_gate_that_never_asks_does_not_hold_up_a_stop_on_lease_expiry() -> None:
-    world = cluster(on("web", "c"), on("front", "b", requires="web", after="web"))
+    world = cluster(leased_on("web", "c"), leased_on("front", "b", requires="web", after="web"))
     systemctl(world, "b", "start", "front")
     behave(world, "front", stop_usec=10 * SEC)
     run_commands(world, ("stop", 100 * MSEC))

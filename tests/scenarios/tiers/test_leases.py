@@ -14,6 +14,7 @@ from tests.scenarios.helpers import (
     SEC,
     becomes,
     cluster,
+    leased_on,
     node_of,
     on,
     places,
@@ -41,7 +42,7 @@ def test_a_parent_renews_for_all_its_children_in_one_request() -> None:
 
 
 def test_a_child_holds_a_lease_only_for_an_exclusive_unit() -> None:
-    world = tiered(on("db", "x"), spec("agent", instances=None))
+    world = tiered(leased_on("db", "x"), spec("agent", instances=None))
     systemctl(world, "x", "start", "agent")
     world.run(20 * SEC)
     lease = node_of(world, "x").lease

@@ -21,6 +21,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    leased_on,
     node_of,
     on,
     row,
@@ -297,7 +298,7 @@ def test_a_node_that_limits_the_number_reports_its_instance_once_it_has_read_it(
 @pytest.mark.parametrize("restarted", ["nothing", "PID 1", "the agent"])
 def test_the_end_of_a_lease_proves_nothing_of_a_unit_that_needed_none(restarted: str) -> None:
     """It is limited after its node was fenced; the node stops it before it comes back."""
-    world = cluster(spec("db", instances=None), on("web", "c"))
+    world = cluster(spec("db", instances=None), leased_on("web", "c"))
     world.run(3 * SEC)
     for node, name in (("a", "web"), ("c", "db")):
         assert systemctl(world, node, "start", name).status == 0

@@ -16,6 +16,7 @@ from tests.scenarios.helpers import (
     behave,
     cluster,
     gate_text,
+    leased_on,
     on,
     row,
     spec,
@@ -346,7 +347,7 @@ def test_a_start_that_waits_for_a_new_agent_does_not_trust_an_outdated_state() -
 
 def test_a_crash_hides_from_nobody_that_the_lease_stopped_the_unit() -> None:
     """The next agent is asked for the stop of the one before it, and judges when the unit is down."""
-    world = cluster(on("db", "a"))
+    world = cluster(leased_on("db", "a"))
     world.run(3 * SEC)  # until there are three voters
     assert systemctl(world, "a", "start", "db").status == 0
     home = world["a"]

@@ -15,6 +15,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.protocol.effects import Effect, WriteLease
 from synod.log.protocol.entries import ReqId
+from synod.model.anchors import AnchorGrants
 from synod.model.commands import (
     Command,
     Desired,
@@ -128,7 +129,7 @@ class GrantChecker(Checker):
                 self._late[machine.name, unit] = None
             self._count(unit)
             self._check_conflicts(unit)
-            if self._is_exclusive(machine, unit):
+            if self._is_leased(machine, unit):
                 self._check_watchdog(machine, f"{unit} starts")
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
@@ -138,12 +139,12 @@ class GrantChecker(Checker):
             timing = LeaseTiming().of(self.state.nodes.get(machine.name))
             is_expiring = machine.watchdog.left <= timing.lease - timing.spare - timing.stop_at
             is_for_lease = machine.watchdog.is_armed and LEASE not in machine.run and is_expiring
-            if is_for_lease and self._is_exclusive(machine, unit):
+            if is_for_lease and self._is_leased(machine, unit):
                 self._unfinished[machine.name] = machine.boots, unit
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
         """Check the watchdog when the gate of an exclusive unit opens."""
-        if self._is_exclusive(machine, unit):
+        if self._is_leased(machine, unit):
             self._check_watchdog(machine, f"the gate of {unit} opens")
 
     def disarmed(self, machine: Machine) -> None:
@@ -212,6 +213,11 @@ class GrantChecker(Checker):
 
     # Leases and watchdogs
 
+    def _is_leased(self, machine: Machine, unit: UnitName) -> bool:
+        """Whether a unit is exclusive, and the committed log does not list its grant as anchored (3.22)."""
+        grant = self.state.rows[unit].grant_on(machine.name) if unit in self.state.rows else None
+        return self._is_exclusive(machine, unit) and not (grant is not None and grant.anchor)
+
     def _precede(self, command: Command) -> None:
         """Check the preconditions of an entry, before it is applied."""
         if isinstance(command, Fenced) and command.proof is Proof.LEASE:
@@ -229,6 +235,11 @@ class GrantChecker(Checker):
 
     def _follow(self, command: Command) -> None:
         """Check the consequences of an entry, after it was applied."""
+        if isinstance(command, AnchorGrants) and command.removes_until:
+            machine = self._machines[command.node]
+            freed = (unit for unit in command.units if self._is_leased(machine, unit))
+            if machine.is_on and any(map(machine.services.is_in_use, freed)):
+                self._check_watchdog(machine, "an anchor is removed")
         if isinstance(command, SetNode) and command.has_watchdog:
             machine = self._machines[command.node]
             agent = machine.agent
@@ -244,7 +255,7 @@ class GrantChecker(Checker):
         """Whether an exclusive unit runs on a machine, or could start there without the agent."""
         for unit in machine.specs:
             is_open = GRANT + unit in machine.run and LEASE in machine.run
-            is_in_question = machine.is_on and self._is_exclusive(machine, unit)
+            is_in_question = machine.is_on and self._is_leased(machine, unit)
             if is_in_question and (is_open or machine.services.is_in_use(unit)):
                 return True
         return False

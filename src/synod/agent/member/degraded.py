@@ -12,14 +12,14 @@ Invariant 2: if the watchdog is armed, exclusive units are stopped in order befo
     node is unattended, or have a fence device for it. Units whose grants came from a wrong state, and the
     units of a copy, always stop. As in engine/fencing/forced_stop.py, units and their parts are killed
     shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
-    The holders of enforced locks count as exclusive units.
+    The holders of enforced locks count as exclusive units. Anchored units do not need the lease.
 Invariant 3: the units of expiring tickets always stop in that way, because nothing renews their leases.
 Invariant 4: between the attempts to leave this mode, floating units that have lost a provider are stopped.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -50,7 +50,7 @@ from synod.host.watchdog import WatchdogFiles
 from synod.loop.clock import now
 from synod.model.local_locks import LockRefusal, LockState
 from synod.model.locks import LockRequest, leave_obstacle
-from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, deadlines_in
+from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, anchors_in, deadlines_in
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import deadline_of, is_mount, mount_users_of
 
@@ -121,7 +121,7 @@ class DegradedMode:
                 await self._yield_tickets()
                 self._require_tickets_ended()
             else:
-                await self.clear()
+                await self.clear(anchors_in(self._gate_files.saved_states()) if has_valid_grants else ())
         except SynodError as error:
             _logger.warning("An armed watchdog will reset this machine: %s", error)
 
@@ -152,8 +152,8 @@ class DegradedMode:
     def _bound_locks(self) -> list[LockRequest]:
         return [lock.request for lock in self._gate_files.locks.take_over() if lock.is_bound]
 
-    async def clear(self) -> None:
-        """Stop all exclusive units, then disarm the watchdog.
+    async def clear(self, spared: Container[UnitName] = ()) -> None:
+        """Stop all exclusive units but ``spared``, then disarm the watchdog.
 
         Raises TimedOutError if they do not stop, and RefusedError if the watchdog must stay armed.
         """
@@ -170,7 +170,9 @@ class DegradedMode:
             async with asyncio.timeout(STOP_SEC), asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._await_lock_holders(kill_at))
                 tasks.create_task(self._yield_tickets())
-                for unit in [unit for unit, is_exclusive in units.items() if is_exclusive]:
+                for unit in [
+                    unit for unit, is_exclusive in units.items() if is_exclusive and unit not in spared
+                ]:
                     tasks.create_task(self._stop(unit, lambda: self._watchdog.deadline))
         except TimeoutError:
             raise TimedOutError("this node's units did not stop in time; see: systemctl list-jobs") from None

@@ -60,7 +60,10 @@ def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
     span = _span(found[1].value, _STOP_DEFAULT)
     if span is None or span > stop_usec:
         seconds = stop_usec / USEC_PER_SEC
-        message = f"without the quorum, this node kills the unit or resets itself after {seconds:.1f}s"
+        message = (
+            "if another node could take over, a node without the quorum kills the unit or resets itself "
+            f"after {seconds:.1f}s"
+        )
         hint = "if the stop can take longer, raise LeaseSec= in synod.conf(5), or use FenceProof=device"
         yield at_assignment(unit, "slow-stop", "Service", found[1].key, message, hint=hint)
 

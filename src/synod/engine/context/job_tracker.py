@@ -153,6 +153,10 @@ class JobTracker:
         self._mark(unit, self._stop_marks[self._stops[job]])
         return self._stops[job]
 
+    def cause_of_stop(self, unit: UnitName) -> UnitName | None:
+        """Return the unit whose unfinished job from stop() PID 1 has propagated to this unit, if any."""
+        return self._stops.get(self._propagated.get(unit, 0))
+
     def adopt_stop(self, unit: UnitName) -> None:
         """Mark a unit whose stop job PID 1 has enqueued by itself, for a cause that the cluster handles."""
         self._mark(unit, self._now())

@@ -21,7 +21,7 @@ class LeaseState(Enum):
     EXPIRING = auto()
     """The lease is too old, but a takeover needs other proof. Only units with OnQuorumLoss=stop stop."""
     EXPIRING_MUST_STOP = auto()
-    """The lease is too old, and its expiry permits a takeover or a reset. All exclusive units stop."""
+    """The lease is too old, and its expiry permits a takeover or a reset. Only anchored units stay."""
 
 
 class LeaseInput(Enum):

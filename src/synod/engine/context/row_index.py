@@ -22,6 +22,8 @@ class RowIndex(Generic[ValueT]):
         self._value_of: Final = value_of
         self._values: dict[UnitName, ValueT] = {}
         self._changed: dict[UnitName, None] = {}
+        self.changes = 0
+        """Grows whenever read() or discard() changes a value."""
 
     def note(self, units: Iterable[UnitName]) -> None:
         """Record that the values of these units may have changed."""
@@ -30,14 +32,15 @@ class RowIndex(Generic[ValueT]):
     def discard(self, unit: UnitName) -> None:
         """Forget a unit whose row is gone. An index that is never read would otherwise keep its name."""
         self._changed.pop(unit, None)
-        self._values.pop(unit, None)
+        self.changes += self._values.pop(unit, None) is not None
 
     def read(self) -> Mapping[UnitName, ValueT]:
         """Return the values, which are valid until the next entry. Their order depends on the history."""
         changed, self._changed = self._changed, {}
         for unit in changed:
             if value := self._value_of(self._row(unit)):
+                self.changes += self._values.get(unit) != value
                 self._values[unit] = value
             else:
-                self._values.pop(unit, None)
+                self.discard(unit)
         return self._values

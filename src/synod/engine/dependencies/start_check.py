@@ -28,7 +28,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.model.commands import AlarmKind, Desired, NodeState
-from synod.model.grants import start_lock_holder
+from synod.model.grants import is_stranded, start_lock_holder
 from synod.model.levels import upgrade_wait
 from synod.model.rows import Row, file_errors
 from synod.model.spec import UnitSpec
@@ -345,11 +345,14 @@ class StartCheck:
             return False
         if row.spec.instances is None:
             return self.eligibility.may_start_elsewhere(row, row.spec, holders)
-        if len(row.grants) > len(holders):
+        if self._count_usable_grants(row) > len(holders):
             return True
         return len(row.counted) < row.spec.instances and not all(
             self.eligibility.refusals(row.unit).values()
         )
+
+    def _count_usable_grants(self, row: Row) -> int:
+        return sum(not is_stranded(grant, self._view.state.nodes) for grant in row.grants.values())
 
     def _is_unsatisfiable(self, unit: UnitName, visited: tuple[UnitName, ...] = ()) -> bool:
         """Whether a requirement of the unit will not come up. Other units then do not wait for the unit."""
@@ -410,7 +413,7 @@ class StartCheck:
             return True
         if not row.spec.is_exclusive:
             return self.eligibility.may_start_elsewhere(row, row.spec)
-        return bool(row.grants) or not all(self.eligibility.refusals(unit).values())
+        return bool(self._count_usable_grants(row)) or not all(self.eligibility.refusals(unit).values())
 
     # The outlook of a start in the cluster
 
@@ -572,7 +575,7 @@ class StartCheck:
 
     def _placement(self, unit: UnitName) -> CheckResult:
         row = self._view.row(unit)
-        nodes = sorted(grant.node for grant in row.grants.values())
+        nodes = sorted(grant.node for grant in row.grants.values() if self._has_node(unit))
         if provider := self._stop_causes.awaited_provider(unit):
             return CheckResult(Outlook.WAITING, f"{unit} was stopped with {provider}, and waits for it")
         for node in nodes:

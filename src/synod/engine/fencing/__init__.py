@@ -4,7 +4,7 @@
 Start reading at lease.py, and then watchdog.py. The rules are in docs/safety.md, sections 1 and 3.
 
 - lease, watchdog: this node's lease, and synod-watchdog.service, which enforces it.
-- lease_need: which nodes need a lease.
+- lease_need, anchors: which nodes need a lease, and which units need none.
 - forced_stop: kills the units that have not stopped shortly before the lease ends.
 - pause: confirms that a pause has disarmed the watchdog; the replies to ``pause`` and ``resume``.
 - failure_detector, fence: declare a node lost, and prove that it runs nothing.

@@ -119,7 +119,9 @@ class ForcedStops:
         # An agent that has never renewed the lease cannot know which units its predecessor has stopped.
         is_inherited = self._lease.age is None and self._reset_at() is not None
         for unit in view.observed_units if is_inherited else view.live_units:
-            if unit in granted or (unit in view.specs and view.is_exclusive(unit)):
+            is_exclusive = unit in granted or (unit in view.specs and view.is_exclusive(unit))
+            # PID 1 stops an anchored unit first if it has a dependency in [Unit] on a unit that must stop.
+            if is_exclusive and (unit not in view.anchored or self._delays_leased_stop(unit)):
                 self._stopping[unit] = None
                 parts = view.observed(unit).parts
                 self._stopping |= {part.unit: None for part in parts if is_inherited or not part.is_still}
@@ -131,6 +133,10 @@ class ForcedStops:
                     "unless the lease is renewed."
                 )
                 view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_ERROR, text, unit)
+
+    def _delays_leased_stop(self, unit: UnitName) -> bool:
+        cause = self._view.jobs.cause_of_stop(unit)
+        return cause is not None and cause not in self._view.anchored
 
     def _is_other_unit_stopping(self) -> bool:
         """Whether a unit other than an address has a stop job for the lease."""

@@ -11,7 +11,7 @@ the watchdog is armed now, but that the node arms it before an exclusive unit st
 nodes accept the expiry of the node's lease as proof that it runs no exclusive unit.
 
 The watchdog *covers* the lease while it is armed and its process runs. The holder of an enforced lock
-counts as an exclusive unit here (engine/locks.py).
+counts as an exclusive unit here (engine/locks.py), and an anchored unit does not (anchors.py).
 
 Invariants:
 
@@ -53,11 +53,15 @@ class ExclusiveUnits(Protocol):
     """The controller of this node's exclusive units."""
 
     def granted(self) -> Iterator[UnitName]:
-        """Yield the units that need the watchdog, because their gates may have to open at any moment."""
+        """Yield the units whose gates may have to open at any moment."""
 
     @property
     def may_run_any(self) -> bool:
         """Whether an exclusive unit may be running here."""
+
+    @property
+    def may_run_leased(self) -> bool:
+        """Whether an exclusive unit that is not anchored may be running here."""
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed a gate without being observed yet."""
@@ -115,7 +119,9 @@ class WatchdogControl:
         self.refresh()
         self.forced_stops.reconcile()
         is_fresh = self._lease.is_fresh
-        may_run_any = self._units.may_run_any or self.forced_stops.is_reset_needed
+        # The reset at the end of a shutdown ends what is left of an anchored unit too.
+        may_run_any = self._units.may_run_any if view.ends_with_lease else self._units.may_run_leased
+        may_run_any = may_run_any or self.forced_stops.is_reset_needed
         if self._was_fresh and not is_fresh and self._lease.age is not None:
             self._report_lease_lost()
         self._was_fresh = is_fresh
@@ -139,6 +145,8 @@ class WatchdogControl:
 
     def _report_lease_lost(self) -> None:
         text = "The lease could not be renewed: stopping exclusive units before it expires."
+        if self._view.anchored:
+            text += " Units that no other node could take over keep running."
         if not self._is_in_use:
             is_paused = self._view.state.is_paused
             clause = "because the cluster is paused" if is_paused else "except those with OnQuorumLoss=stop"
@@ -186,6 +194,9 @@ class WatchdogControl:
         view = self._view
         if view.has_partner or view.keeps_grants:
             self._refresh_keeps_grants()
+        if (is_fresh := self._needs_lease and self._lease.is_fresh) != view.is_lease_fresh:
+            view.set_lease_fresh(is_fresh=is_fresh)
+            view.outbox.enqueue(view.anchored)
         before = state = view.lease_state
         while (cause := self._lease_input(state)) is not None:
             state = LEASE_TRANSITIONS.next(state, cause)
@@ -228,7 +239,8 @@ class WatchdogControl:
     def _reconcile_watchdog(self, *, may_run_any: bool) -> None:
         view, is_fresh = self._view, self._lease.is_fresh
         # No gate opens during a shutdown, and the agent may exit before the lease has reached the stop age.
-        has_grant = any(self._units.granted()) or view.me in view.state.applications.locks.enforced
+        has_grant = any(unit not in view.anchored for unit in self._units.granted())
+        has_grant = has_grant or view.me in view.state.applications.locks.enforced
         may_start = is_fresh and not view.is_shutting_down and has_grant
         has_purpose = may_run_any or view.is_self_fencing or may_start
         is_final = view.is_shutting_down and (view.ends_with_lease or view.is_self_fencing)

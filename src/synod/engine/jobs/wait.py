@@ -25,6 +25,7 @@ from synod.engine.units.reset import failed_stops
 from synod.model.adoption import UNHEARD
 from synod.model.alarms import START_AGAIN
 from synod.model.commands import AlarmKind, Desired, NodeState
+from synod.model.grants import is_stranded
 from synod.model.rows import Row, barred
 from synod.model.unit_recovery import skips
 
@@ -56,9 +57,10 @@ class StopWait:
         row, nodes = self._view.row(command.unit), self._view.state.nodes
         remaining = self._remaining_nodes(row)
         lost = [name for name in remaining if nodes[name].state in (NodeState.LOST, NodeState.FENCED)]
+        stranded = [grant.node for grant in row.grants.values() if is_stranded(grant, nodes)]
         if row.desired is Desired.STARTED:
             self._end_superseded(command, row)
-        elif remaining != lost or row.grants:
+        elif remaining != lost or len(stranded) < len(row.grants):
             where = [*remaining, *(grant.node for grant in row.grants.values())]
             text = f"{command.unit} has not stopped on {', '.join(where)} yet"
             stops = failed_stops(self._view.state, [command.unit])
@@ -69,7 +71,7 @@ class StopWait:
             self._waiters.show(command, f"{address}, the address of {command.unit}, has not stopped yet")
         elif self._readiness.is_up(command.unit) or self._view.now < command.grace_until:
             return
-        elif lost:
+        elif lost := lost + stranded:
             hint = f"if {lost[0]} is powered off, run: synodctl confirm-off {lost[0]} --yes"
             text = f"{command.unit} may still run on {', '.join(lost)}, which cannot be reached; {hint}"
             self._waiters.end(command, ExitStatus.OUTCOME_UNKNOWN, text)

@@ -118,7 +118,7 @@ class ExclusiveController:
     def stop_for_lease(self, unit: UnitName) -> None:
         """Stop a unit whose lease is expiring while the log is not current, so that no grant is known."""
         run, seen = self._runs.get(unit), self._view.observed(unit)
-        if run is None or run.state is RunState.RELEASING:
+        if run is None or run.state is RunState.RELEASING or not self._view.must_stop_for_lease(unit):
             return
         self._save(unit)  # before the gate closes
         self._stop(unit, run, seen)
@@ -177,6 +177,7 @@ class ExclusiveController:
                 unannotated_epoch=unannotated,
                 served_request=served,
                 released_epoch=released,
+                anchored_epoch=last.anchored_epoch,
             )
             self._saved.save(unit, record)
 
@@ -211,7 +212,7 @@ class ExclusiveController:
         self._gates.close(unit)
         if run.state is RunState.RELEASING or unit not in view.observed_units:
             return
-        if view.must_stop_exclusive:
+        if view.must_stop_exclusive and unit not in view.anchored:
             self._stop(unit, run, view.observed(unit))
         if view.observed(unit).is_gone and not run.has_job:
             self._release(unit, run, StopReason.STOPPED, "it is no longer annotated on the node")
@@ -667,9 +668,18 @@ class ExclusiveController:
         A unit is treated as exclusive if it has a grant, or if either this node's annotation or the
         annotation that the cluster has adopted makes it exclusive.
         """
-        if any(epoch != EPOCH_NONE for epoch in self._view.open_gates.values()):
+        return self._may_run_other_than(())
+
+    @property
+    def may_run_leased(self) -> bool:
+        """Like ``may_run_any``, without the anchored units."""
+        return self._may_run_other_than(self._view.anchored)
+
+    def _may_run_other_than(self, ignored: Container[UnitName]) -> bool:
+        if any(epoch != EPOCH_NONE and unit not in ignored for unit, epoch in self._view.open_gates.items()):
             return True
-        return self._view.may_run_exclusive or any(self._may_be_running(unit) for unit in self._runs)
+        runs = (unit for unit in self._runs if unit not in ignored)
+        return self._view.may_run_exclusive(ignored) or any(map(self._may_be_running, runs))
 
     def _may_be_running(self, unit: UnitName) -> bool:
         view = self._view

@@ -18,7 +18,7 @@ from synod.engine.protocol.requests import Commit, ConfirmOff, Drain, StartUnits
 from synod.model.commands import Desired, ReportUnnamed, RequestedRole
 from synod.model.placement import Share
 from synod.sim.machine.bus import BusError
-from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, leased_on, on, row, spec, systemctl, u, where
 from tests.scenarios.units.test_data import lose_b, running
 
 Patch = pytest.MonkeyPatch
@@ -200,6 +200,15 @@ def holder_is_cut_off() -> CheckedWorld:
     return world
 
 
+def the_only_possible_holder_is_cut_off() -> None:
+    world = cluster(on("db", "b"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    world.run(SEC)
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(10 * SEC)
+
+
 def holder_is_cut_off_while_it_stops_slowly() -> None:
     world = cluster(spec("db"))
     world.run(3 * SEC)
@@ -316,14 +325,14 @@ def fuzz_runs(*seeds: int) -> Callable[[], None]:
 
 
 def holder_is_cut_off_in_a_pause() -> None:
-    world = cluster(on("db", "a"))
+    world = cluster(leased_on("db", "a"))
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
     maintain_network(world, [Fault(10 * SEC, "cutoff", world["a"].name, u("db"), world["b"].name, amount=1)])
 
 
 def stop_command_fails_on_a_node_that_is_cut_off() -> None:
-    world = cluster(on("db", "b"))
+    world = cluster(leased_on("db", "b"))
     behave(world, "db", has_stop_command=True, is_unclean=True)
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
@@ -332,13 +341,13 @@ def stop_command_fails_on_a_node_that_is_cut_off() -> None:
 
 
 def all_but_the_holder_shut_down() -> None:
-    world = cluster(on("db", "b"))
+    world = cluster(leased_on("db", "b"))
     world.run(3 * SEC)
     depart_in_turn(world, [Fault(SEC, "reboot", name, u("db"), name, 999) for name in world.machines])
 
 
 def parent_and_child_are_cut_off() -> None:
-    world = CheckedWorld(0, "abcdef", [on("db", "f")])
+    world = CheckedWorld(0, "abcdef", [leased_on("db", "f")])
     world.roles = dict.fromkeys(map(NodeName, "def"), RequestedRole.SATELLITE)
     world.form()
     world.run(3 * SEC)
@@ -379,4 +388,7 @@ def stop_after_a_disk_was_broken() -> None:
 
 
 def power_loss_of_the_node_with_the_data() -> None:
-    lose_b(running())
+    world = running()
+    lose_b(world)
+    world.wait(world.synodctl("a", ConfirmOff(node=NodeName("b"))))
+    world.run(5 * SEC)

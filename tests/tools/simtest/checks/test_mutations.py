@@ -26,6 +26,7 @@ from mutants.safety import (
     counts_leases_from_the_answer,
     counts_the_deadline_from_now,
     disarms_after_a_failed_stop_command,
+    ends_anchored_grants_by_the_lease,
     ends_leases_early,
     exports_before_the_unit_is_up,
     forgets_an_instance_that_runs,
@@ -38,6 +39,7 @@ from mutants.safety import (
     never_stops_bound_units,
     opens_gates_before_providers_are_up,
     releases_before_the_cgroup_is_empty,
+    relies_on_anchors_that_the_log_lacks,
     renews_for_children_without_a_leader,
     serves_barriers_without_waiting,
     starts_beside_what_conflicts,
@@ -92,6 +94,7 @@ from tests.tools.simtest.checks.scenarios import (
     stop_while_the_agent_starts,
     stop_with_processes_left,
     stop_without_a_quorum_that_others_overtake,
+    the_only_possible_holder_is_cut_off,
     two_that_take_turns,
     web_on_b_and_db_on_a,
 )
@@ -130,6 +133,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0), pytest.mark.usefixtur
         (answers_leases_unconfirmed, leader_stands_still, "lease: . of term"),
         (counts_leases_from_the_answer, start_and_stop, "lease: the lease of"),
         (arms_no_watchdog, start_and_stop, "I2 watchdog"),
+        (relies_on_anchors_that_the_log_lacks, the_only_possible_holder_is_cut_off, "I2 watchdog"),
+        (ends_anchored_grants_by_the_lease, the_only_possible_holder_is_cut_off, "I2 grant"),
         (counts_the_deadline_from_now, start_and_stop, "I2 watchdog"),
         (believes_devices_that_fail, device_fails, "I2 grant"),
         (
