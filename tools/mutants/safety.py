@@ -15,6 +15,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCause, StopCauses
+from synod.engine.fencing.anchors import Anchors
 from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.forced_stop import ForcedStops
@@ -34,7 +35,7 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import StartLocks
 from synod.log.protocol.effects import Persist
 from synod.log.raft.replication import Replication
-from synod.model import data
+from synod.model import data, grants
 from synod.model.commands import NodeState, Plan, Proof, SetDesired
 from synod.model.instances import Instances
 from synod.model.locks import LockTable
@@ -175,6 +176,17 @@ def counts_the_deadline_from_now(patch: Patch) -> None:
 @breaks("3.3")
 def disarms_while_units_stop(patch: Patch) -> None:
     edit(patch, WatchdogControl._reconcile_watchdog, "has_purpose = may_run_any or ", "has_purpose = ")
+
+
+@breaks("3.22")
+def relies_on_anchors_that_the_log_lacks(patch: Patch) -> None:
+    old = "self._to_set = [unit for unit in units if unit in chosen and unit not in self._anchored]"
+    edit(patch, Anchors.reconcile, old, "for unit in chosen: self._rely(unit, units[unit].grant.epoch)")
+
+
+@breaks("3.22")
+def ends_anchored_grants_by_the_lease(patch: Patch) -> None:
+    edit(patch, grants.outlives_lease, "grant.anchor > 0", "False")
 
 
 @breaks("3.4")

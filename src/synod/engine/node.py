@@ -443,6 +443,7 @@ class Node:
         queued = self.view.outbox.take_work()
         # What follows a unit without acting on it is never postponed.
         components.lease_need.note(queued)
+        components.anchors.note(queued)
         components.floating.note(queued)
         components.pending_starts.note(queued)
         # Likewise for the leases of tickets: the start check and stop_lapsed() read their state.
@@ -537,7 +538,9 @@ class Node:
         components.tiebreak.note_voters()
         # After these two, which find out whether the quorum is ending or depends on two voters. The watchdog
         # may then be withdrawn.
+        components.anchors.reconcile()
         components.watchdog.reconcile()
+        components.anchors.propose()
         # After the watchdog, which must be disarmed before the agent exits.
         components.departure.reconcile_agent_stop()
         # After the watchdog: like a gate, a lock is granted and revoked by the state of the lease.

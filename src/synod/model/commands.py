@@ -14,6 +14,7 @@ from synod.base.codec import SINCE
 from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.model.anchors import AnchorGrants
 from synod.model.applications import ApplicationCommand
 from synod.model.data_reports import ReportData
 from synod.model.disks import ReportDisks
@@ -1057,6 +1058,7 @@ Command = (
     | SetProperty
     | GiveUpWaiting
     | ReportTimer
+    | AnchorGrants
     | StartProviders
     | NoOp
     | RecordRequest

@@ -20,6 +20,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption, data, disk_rules
+from synod.model.anchors import AnchorGrants
 from synod.model.commands import (
     Desired,
     MoveUnit,
@@ -102,6 +103,17 @@ def give(
     return tuple(units)
 
 
+def anchor(rows: Mapping[UnitName, Row], command: AnchorGrants, index: int) -> tuple[UnitName, ...]:
+    """Set or remove the anchors of a node's grants, and return the units for which that was done."""
+    units: dict[UnitName, None] = {}
+    for row in filter(None, map(rows.get, command.units)):
+        grant = row.grant_on(command.node)
+        if grant is not None and (not command.removes_until or grant.anchor <= command.removes_until):
+            row.grants[grant.instance] = replace(grant, anchor=0 if command.removes_until else index)
+            units[row.unit] = None
+    return tuple(units)
+
+
 def note_start_request(row: Row, index: int) -> None:
     """Tell the holders of a unit that is not up about the start request at ``index``.
 
@@ -159,7 +171,13 @@ def _was_heard(node: NodeRow, row: Row) -> bool:
 
 def outlives_lease(row: Row, node: NodeRow) -> bool:
     """Whether the expiry of a node's lease is no proof for its instance of an exclusive unit."""
-    return may_write_late(row, node)
+    grant = row.grant_on(node.name)
+    return (grant is not None and grant.anchor > 0) or may_write_late(row, node)
+
+
+def is_stranded(grant: Grant, nodes: Mapping[NodeName, NodeRow]) -> bool:
+    """Whether a grant is anchored on a lost node, so that no takeover is to be expected."""
+    return grant.anchor > 0 and nodes[grant.node].has_failed
 
 
 def void(

@@ -79,6 +79,8 @@ class Grant:
     """The instance that stops when this instance is up. Until then, Instances= counts the two as one."""
     requested: int = field(default=0, metadata={SINCE: 2})
     """Log index of the last start request that found this instance not up; 0 if there was none."""
+    anchor: int = field(default=0, metadata={SINCE: 3})
+    """Log index of the entry that has freed the grant from the lease, or 0 (docs/safety.md, 3.22)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,6 +23,7 @@ from synod.model import adoption, data, disk_rules, failback, members, parents, 
 from synod.model.addresses import OWNER_LEVEL, Addresses
 from synod.model.adoption import SURPLUS_LEVEL, Annotations, end_surplus
 from synod.model.alarms import ALARM_LENGTH_MAX, apply_alarm_command, uncured
+from synod.model.anchors import AnchorGrants
 from synod.model.applications import ApplicationCommand, Applications
 from synod.model.attributes import COPY_PREFIX, CURRENT, FENCE_PROOF, STALE, value_of
 from synod.model.commands import (
@@ -92,6 +93,7 @@ from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_p
 from synod.model.files.store import FileStore, ReportFiles, SetFiles
 from synod.model.grants import (
     REQUEST_LEVEL,
+    anchor,
     carry_out,
     end_move,
     give,
@@ -158,6 +160,7 @@ _NoInputOfPlans = (
     | PushCommand
     | RecordRequest
     | ReportUnnamed
+    | AnchorGrants
 )
 
 
@@ -419,6 +422,8 @@ class ClusterState:
                 return Change(units=tuple(give_up_waiting(units, command.node)))
             case StartLock():
                 return _unit_change(command.unit, take_or_end(self.rows, self.edges, command))
+            case AnchorGrants():
+                return Change(units=anchor(self.rows, command, index))
             case UnitExited():
                 return self._interrupt(command, index)
             case StartProviders():

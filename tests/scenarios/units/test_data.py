@@ -8,7 +8,7 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import DataSeen
-from synod.engine.protocol.requests import Drain, MoveTo
+from synod.engine.protocol.requests import ConfirmOff, Drain, MoveTo
 from synod.engine.status.units import describe_unit
 from synod.model.commands import NodeState
 from synod.model.data import shared_path
@@ -52,8 +52,10 @@ def running(*specs: UnitSpec, found: Data = LOCAL) -> CheckedWorld:
 
 def lose_b(world: CheckedWorld) -> None:
     world["b"].power_cut()
-    world.run_until(lambda: world.leader() and state_of(world, "b") is NodeState.FENCED, "fenced", 60 * SEC)
-    world.run(5 * SEC)
+    world.run_until(
+        lambda: world.leader() and state_of(world, "b") is not NodeState.ONLINE, "lost", 60 * SEC
+    )
+    world.run(20 * SEC)
 
 
 def described(world: CheckedWorld) -> tuple[str, str]:
@@ -132,6 +134,7 @@ def test_a_forced_move_binds_it_to_the_target(is_lost: bool) -> None:
     world = running()
     if is_lost:
         lose_b(world)
+        assert synodctl(world, "a", ConfirmOff(node=B)).status == 0
     world.data.holders[DB] = [C]
     assert synodctl(world, "a", MoveTo(unit=DB, node=C, is_waiting=True, is_forced=True)).status == 0
     assert where(world, "db") == "c"

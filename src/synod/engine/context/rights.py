@@ -11,6 +11,7 @@ from typing import assert_never
 
 from synod.base.ids import NodeName
 from synod.model import commands
+from synod.model.anchors import AnchorGrants
 from synod.model.applications import ApplicationCommand
 from synod.model.commands import (
     AskRegistry,
@@ -78,6 +79,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | ReportData()
             | NoteJobs()
             | ReportTimer()
+            | AnchorGrants()
             | commands.Observe()
             | commands.ClearAlarm()
             | commands.RecordRequest()

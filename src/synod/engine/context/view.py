@@ -8,7 +8,7 @@ tests/test_ownership.py checks that only one module calls each of these methods.
 Components act through ``NodeView.outbox`` and ``NodeView.jobs``.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import islice
 from typing import Any, Final
@@ -103,7 +103,7 @@ class NodeView:
 
         # The setters and share methods below describe these fields and name their owners.
         self.is_registered = self.is_announcing_watchdog = self.is_agent_ending = self.is_child = False
-        self.lease_state = LeaseState.NONE
+        self.lease_state, self.is_lease_fresh = LeaseState.NONE, False
         self.may_announce_watchdog = True
         self.is_watchdog_running: bool | None = None
         self.awaits_unfencing = False
@@ -118,6 +118,7 @@ class NodeView:
         self.stop_failed: Mapping[UnitName, None] = {}
         self.enforced_locks: Mapping[int, LockRequest] = {}
         self.overdue: Mapping[UnitName, None] = {}
+        self.anchored: Mapping[UnitName, Epoch] = {}
         self.ticket_deadlines: Mapping[UnitName, object] = {}
         self.unleased: Mapping[UnitName, None] = {}
         self.lapsed: Mapping[UnitName, None] = {}
@@ -206,6 +207,10 @@ class NodeView:
         """Record whether the lease lets exclusive units start, or requires them to stop."""
         self.lease_state = state
 
+    def set_lease_fresh(self, *, is_fresh: bool) -> None:
+        """Record whether the lease was renewed in time, whether or not the watchdog covers it."""
+        self.is_lease_fresh = is_fresh
+
     def set_keeps_grants(self, *, keeps_grants: bool) -> None:
         """Record whether this node has a partner, and the end of its lease would end none of its grants."""
         self.keeps_grants = keeps_grants
@@ -252,6 +257,12 @@ class NodeView:
     def set_yielding(self, *, is_yielding: bool) -> None:
         """Record whether this node must stay lost, because its PID 1 does not answer."""
         self.is_yielding = is_yielding
+
+    # Owned by fencing/anchors.py
+
+    def share_anchored(self, units: Mapping[UnitName, Epoch]) -> None:
+        """Publish the exclusive units that need neither the lease nor the watchdog, with their epochs."""
+        self.anchored = units
 
     # Owned by fencing/forced_stop.py
 
@@ -417,7 +428,7 @@ class NodeView:
 
     @property
     def must_stop_exclusive(self) -> bool:
-        """Whether all exclusive units must stop, because an expired lease means a takeover or a reset."""
+        """Whether the exclusive units without an anchor must stop: a takeover or a reset may follow."""
         return self.lease_state is LeaseState.EXPIRING_MUST_STOP
 
     @property
@@ -578,15 +589,17 @@ class NodeView:
     def must_stop_for_lease(self, unit: UnitName) -> bool:
         """Whether the unit must stop because the lease is expiring.
 
-        That is the case if other nodes may take over this node's exclusive units, or if the unit has
-        OnQuorumLoss=stop and the cluster is not paused. The first case does not check the unit, so the
+        That is the case if other nodes may take over the unit, or if it has OnQuorumLoss=stop and the
+        cluster is not paused. The first case excepts only the anchored units, so the
         result is then also true for a per-node unit, which the lease does not stop. An overdue unit must
         stop even after a renewal. The end of a ticket lease stops units of both kinds.
         """
         if unit in self.overdue or unit in self.lapsed:
             return True
-        if self.lease_state is not LeaseState.EXPIRING:
-            return self.lease_state is LeaseState.EXPIRING_MUST_STOP
+        if not self.is_lease_expiring:
+            return False
+        if self.must_stop_exclusive and unit not in self.anchored:
+            return True
         spec = self.spec(unit)
         return spec is not None and spec.stops_without_quorum and not self.state.is_paused
 
@@ -604,8 +617,7 @@ class NodeView:
         """Whether the unit is up and its hold is down. This persists if the gate closed during the start."""
         return self.observed(unit).is_up and self.observed(hold_of(unit)).is_down
 
-    @property
-    def may_run_exclusive(self) -> bool:
+    def may_run_exclusive(self, ignored: Container[UnitName] = ()) -> bool:
         """Whether an exclusive unit that is annotated here, or the holder of an enforced lock, may run.
 
         This is evaluated in every step.
@@ -613,7 +625,7 @@ class NodeView:
         if self.enforced_locks:
             return True
         live = (unit for unit in self._live if not self.is_released(unit))
-        return self._has_exclusive(live) or self._has_exclusive(self.jobs.stale)
+        return self._has_exclusive(live, ignored) or self._has_exclusive(self.jobs.stale, ignored)
 
     @property
     def _ends_many_addresses(self) -> bool:
@@ -630,7 +642,7 @@ class NodeView:
 
     def skips_stop_job(self, unit: UnitName) -> bool:
         """Whether an address gets no stop job now, because it is killed at the stop age or is being read."""
-        if not is_address(unit) or not self._ends_many_addresses:
+        if not is_address(unit) or unit in self.anchored or not self._ends_many_addresses:
             return False
         return self.observed(unit).is_releasable or self.awaits_address_reads
 
@@ -643,5 +655,5 @@ class NodeView:
         is_current = unit not in self.open_gates and not self.jobs.is_stale(unit)
         return seen.is_released and not seen.parts and is_current and self.must_stop_exclusive
 
-    def _has_exclusive(self, units: Iterable[UnitName]) -> bool:
-        return any(unit in self.specs and self.is_exclusive(unit) for unit in units)
+    def _has_exclusive(self, units: Iterable[UnitName], ignored: Container[UnitName]) -> bool:
+        return any(unit not in ignored and unit in self.specs and self.is_exclusive(unit) for unit in units)

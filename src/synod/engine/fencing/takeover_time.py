@@ -107,7 +107,9 @@ def tolerances(
         if (spec := state.rows[unit].spec) is not None and spec.is_exclusive:
             distinct = {kinds[name]: name for name in hosts or state.nodes}.values()
             each = [_tolerance_on(state, name, spec, lease, voters, name in fenced) for name in distinct]
-            outages = [one.outage for one in each if one.outage is not None]
+            grants = state.rows[unit].grants.values()
+            is_anchored = bool(grants) and all(grant.anchor for grant in grants)
+            outages = [one.outage for one in each if one.outage is not None and not is_anchored]
             found[unit] = Tolerance(pause=min(one.pause for one in each), outage=min(outages, default=None))
     return found
 
