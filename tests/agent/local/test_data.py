@@ -4,6 +4,7 @@
 import asyncio
 import json
 import os
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from synod.api import methods
 from synod.base.ids import UnitName
 from synod.config.load import parse_unit
 from synod.config.specifiers import Host
+from synod.early.mount_table import read_text
 from synod.engine.protocol.effects import WatchData
 from synod.engine.protocol.events import DataSeen, Event
 from synod.model.data_reports import Data
@@ -59,7 +61,14 @@ async def test_a_requested_look_is_made_and_repeated(tmp_path_factory: pytest.Te
             while (seen := await events.get()) == local:
                 pass
             assert seen == DataSeen(data=Data(unit=DB, remote=STATE), look=2)
+
+            (child,) = read_text(f"/proc/{program.pid}/task/{program.pid}/children").split()
+            (root / "etc/synod/member").unlink()
+            assert await program.wait() == 0
+            with pytest.raises(ProcessLookupError):
+                os.kill(int(child), 0)
     finally:
-        program.kill()
+        with suppress(ProcessLookupError):
+            program.kill()
         await program.wait()
         server.close()

@@ -69,6 +69,7 @@ def test_a_unit_waits_for_the_node_that_has_its_data() -> None:
     health, reason = described(world)
     assert health == "warning"
     assert "could not fail over from b: it stays with its data in /var/lib/db on b" in reason
+    assert "to accept that, set Nodes=b;" in reason
     lose_b(world)
     assert where(world, "db") == ""
     health, reason = described(world)
@@ -76,6 +77,11 @@ def test_a_unit_waits_for_the_node_that_has_its_data() -> None:
     assert all(text in reason for text in ("/var/lib/db on b", "StayWithData=no", "move --force db.service"))
     world["b"].power_on()
     becomes(world, lambda: where(world, "db") == "b", "db runs on b again")
+
+
+def test_it_is_no_problem_that_a_unit_stays_on_its_only_node() -> None:
+    health, reason = described(running(spec("db", nodes="b")))
+    assert (health, reason) == ("ok", "db.service runs on b; it stays with its data in /var/lib/db on b")
 
 
 def test_the_log_has_the_evidence_before_the_first_process_runs() -> None:
@@ -155,7 +161,7 @@ def test_nothing_starts_while_the_directory_cannot_be_read() -> None:
     assert call.status != 0
     world.run(10 * SEC)
     assert where(world, "db") == ""
-    assert f"on b, {fault}" in described(world)[1]
+    assert f"failed on b: {fault}" in described(world)[1]
     world["b"].data[DB] = LOCAL
     becomes(world, lambda: where(world, "db") == "b", "db runs", 90 * SEC)
 

@@ -6,6 +6,7 @@ It calls the agent with its last results, and the reply comes when further looks
 hangs is reported with its path, and delays the other units only once.
 """
 
+import atexit
 import ctypes
 import json
 import os
@@ -36,7 +37,8 @@ _PR_SET_PDEATHSIG = 1
 def start(agent_socket: str) -> None:
     """Fork the process. It ends with its parent, and if it fails it ends its parent, which is restarted."""
     parent = os.getpid()
-    if os.fork():
+    if child := os.fork():
+        atexit.register(_end, child)
         return
     try:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
@@ -50,6 +52,13 @@ def start(agent_socket: str) -> None:
         os.kill(parent, signal.SIGKILL)
     finally:
         os._exit(0)
+
+
+def _end(child: int) -> None:
+    """End the process before its parent exits. PID 1 would otherwise report it as left over."""
+    with suppress(OSError):
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)
 
 
 class Looker:

@@ -198,6 +198,8 @@ def _data_notes(row: Row, states: States, said: str) -> list[str]:
         return []
     is_waiting = row.is_wanted and not states
     found = [] if where in said else [f"it stays with its data in {where}"]
+    if where in said and states == dict.fromkeys(data.bindings(row), "active"):
+        found.append(f"to accept that, set Nodes={' '.join(sorted(states))}")
     return [*found, data.release_hint(row)] if where in said or is_waiting else found
 
 

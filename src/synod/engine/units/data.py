@@ -101,7 +101,7 @@ class LocalData:
             self._delayed[unit] = None
         elif watch.answer.is_unreadable:
             self._delayed[unit] = None
-            self._exclusive.fail_start(unit, f"on {view.me}, {watch.answer.data.fault}")
+            self._exclusive.fail_start(unit, watch.answer.data.fault)
 
     def _is_news(self, found: Data) -> bool:
         """Whether a result would change the log. If it comes too late for that, raise an alarm."""
