@@ -54,7 +54,8 @@ class Watched:
                     if (request := json.loads(next(lines)))["method"] != methods.REPORT_DISKS.name:
                         continue
                     self.reports += methods.REPORT_DISKS.validate(request["params"])["disks"]
-                    client.sendall(json.dumps({"exit": 0, "data": [mount]}).encode() + b"\n")
+                    reply = {"exit": 0, "data": {"mounts": [mount], "orders": []}}
+                    client.sendall(json.dumps(reply).encode() + b"\n")
 
     def sh(self, script: str) -> None:
         argv = ("nsenter", f"--target={self.program.pid}", "--mount", f"--wd={self.root}", "sh", "-ec")

@@ -6,10 +6,11 @@ Invariant 2: a node that lacks the device is tried last, and is never excluded f
     LVM or DRBD, may create the device only when it has started there.
 Invariant 3: a mount with a single instance is placed nowhere while something outside the cluster uses its
     device on any node, and not on a node where the size shows that the device may be another disk.
+Invariant 4: a unit with a single instance starts only on the file systems that its mounts have had.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import astuple
+from dataclasses import astuple, replace
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -25,17 +26,21 @@ KNOWN_MAX: Final = 4
 """How many sizes of a growing disk are remembered. A passive node shows an old size until a rescan."""
 _MOUNTED: Final = (*UP_STATES, "deactivating")
 _MEBIBYTE: Final = 1 << 20
+_ACCEPT: Final = (
+    "attach the right disk, or if this is the right one, stop the unit and reset it with synodctl "
+    "reset-failed"
+)
 
 
 def record(rows: Rows, command: ReportDisks) -> Change:
     """Apply a node's report. Units that the node has not annotated are ignored."""
-    if any(len(str(value)) > TEXT_LENGTH_MAX for disk in command.disks for value in astuple(disk)):
+    if any(_is_too_long(astuple(disk)) for disk in command.disks):
         return Change(refusal="a text in the report is too long")
     known = [(rows[disk.unit], disk) for disk in command.disks if disk.unit in rows]
     for row, disk in known:
         before = row.disks.pop(command.node, None)
         if before is not None and disk.path and before.path != disk.path:
-            row.known_disks = ()  # the administrator has changed What=
+            forget_disks(row)  # the administrator has changed What=
         if command.node in row.reports and not disk.is_blank:
             row.disks[command.node] = disk
             has_returned = disk.size_bytes > 0 and before is not None and before.is_missing
@@ -49,27 +54,80 @@ def record(rows: Rows, command: ReportDisks) -> Change:
     return Change(units=tuple(dict.fromkeys(row.unit for row, _ in known)))
 
 
+def _is_too_long(value: object) -> bool:
+    return any(map(_is_too_long, value)) if isinstance(value, tuple) else len(str(value)) > TEXT_LENGTH_MAX
+
+
 def note_mounted(row: Row, node: NodeName) -> None:
-    """Remember the size and the identity of the device if the mount is up on this node under a grant."""
+    """Remember the devices of a unit that is up on this node under a grant. The first file system counts."""
     disk = row.disks.get(node)
-    if (
-        disk is not None
-        and disk.size_bytes > 0
-        and row.observed.get(node) in UP_STATES
-        and row.grant_on(node)
-    ):
+    if disk is None or row.observed.get(node) not in UP_STATES or not row.grant_on(node):
+        return
+    row.file_systems = tuple(sorted((dict(disk.file_systems) | dict(row.file_systems)).items()))
+    if disk.size_bytes > 0:
         this = (disk.size_bytes, disk.identity)
         row.known_disks = (*(one for one in row.known_disks if one != this), this)[-KNOWN_MAX:]
 
 
-# The obstacles of invariant 3
+def note_released(row: Row, node: NodeName) -> None:
+    """Record that a node has stopped a unit. It may shut down before its next report."""
+    if node in row.disks and row.disks[node].may_write:
+        row.disks[node] = replace(row.disks[node], may_write=False)
+
+
+def forget_disks(row: Row) -> None:
+    """Let a unit start on whichever disk and file system it finds."""
+    row.known_disks, row.file_systems = (), ()
+
+
+def is_reserved(row: Row, node: NodeName) -> bool:
+    """Whether all disks below the mounts of a unit are reserved under the node's present grant.
+
+    A successor then preempts that key before it mounts, or does not mount (reservations.py).
+    """
+    disk, grant = row.disks.get(node), row.grant_on(node)
+    if disk is None or grant is None or disk.is_unwatched:
+        return False
+    return disk.is_reserved and disk.may_write and disk.epoch >= grant.epoch
+
+
+# The obstacles of invariants 3 and 4
 
 
 def obstacle(row: Row, nodes: Nodes, node: NodeName) -> str:
     """Return why a mount must not start on a node, and what to do; "" if its device gives no reason."""
-    if not row.disks or not _is_single(row):
+    if not row.disks:
         return ""
-    return next(_foreign_uses(row, nodes, node), "") or _wrong_size(row, nodes, node)
+    found = (
+        (next(_foreign_uses(row, nodes, node), "") or _wrong_size(row, nodes, node))
+        if _is_single(row)
+        else ""
+    )
+    return found or file_system_obstacle(row, node)
+
+
+def file_system_obstacle(row: Row, node: NodeName) -> str:
+    """Return the obstacle of invariant 4, or ""."""
+    if node not in row.disks or (row.grant_on(node) is not None and row.observed.get(node) in UP_STATES):
+        return ""
+    return wrong_file_system(row, node, dict(row.disks[node].file_systems))
+
+
+def required_file_systems(row: Row) -> dict[UnitName, str]:
+    """Return the UUID that each mount of a unit must find."""
+    is_bound = row.spec is not None and row.spec.instances == 1 and row.spec.stays_with_data
+    return dict(row.file_systems) if is_bound else {}
+
+
+def wrong_file_system(row: Row, node: NodeName, found: Mapping[UnitName, str]) -> str:
+    """Describe a mount whose device has another UUID on a node than it had, or none; else ""."""
+    for mount, had in required_file_systems(row).items():
+        if found.get(mount, had) != had:
+            path = row.disks.get(node, Disk(unit=mount)).path
+            device = f"its device {path}" if mount == row.unit else f"the device of its part {mount}"
+            has = f"the file system {found[mount]}" if found[mount] else "no file system"
+            return f"{device} has {has} on {node}, but had {had}; {_ACCEPT}"
+    return ""
 
 
 def _is_single(row: Row) -> bool:
@@ -89,7 +147,7 @@ def _foreign_uses(row: Row, nodes: Nodes, node: NodeName) -> Iterator[str]:
         if not user or other is None or other.is_proved_off or other.is_going_off or name not in row.reports:
             continue
         if own is None or own.is_missing:
-            is_same = name in _allowed(row, nodes)
+            is_same = name in allowed_nodes(row, nodes)
         else:
             is_same = own.size_bytes == disk.size_bytes or "" != own.identity == disk.identity
         if is_same:
@@ -99,7 +157,7 @@ def _foreign_uses(row: Row, nodes: Nodes, node: NodeName) -> Iterator[str]:
             yield f"its device {disk.path} is in use on {name} ({user}); {hint}"
 
 
-def _allowed(row: Row, nodes: Nodes) -> list[NodeName]:
+def allowed_nodes(row: Row, nodes: Nodes) -> list[NodeName]:
     """List the members that have the unit and that its annotation allows."""
     names = (name for name in row.reports if name in nodes and nodes[name].is_worker)
     return sorted(name for name in names if row.spec is not None and not barred(row.spec, nodes[name]))
@@ -107,7 +165,7 @@ def _allowed(row: Row, nodes: Nodes) -> list[NodeName]:
 
 def _present(row: Row, nodes: Nodes) -> dict[NodeName, Disk]:
     """Return the device on each allowed node that had it at its last report."""
-    disks = ((name, row.disks.get(name)) for name in _allowed(row, nodes))
+    disks = ((name, row.disks.get(name)) for name in allowed_nodes(row, nodes))
     return {name: disk for name, disk in disks if disk is not None and disk.size_bytes > 0}
 
 
@@ -127,12 +185,15 @@ def _wrong_size(row: Row, nodes: Nodes, node: NodeName) -> str:
     is_undisputed = all(one.size_bytes == disk.size_bytes for one in present.values())
     is_same = any("" != identity == disk.identity for _, identity in row.known_disks)
     was_resized = is_same and (disk.size_bytes > sizes[-1] or is_undisputed)
-    if disk.size_bytes in sizes or was_resized or (is_undisputed and list(present) == _allowed(row, nodes)):
+    if (
+        disk.size_bytes in sizes
+        or was_resized
+        or (is_undisputed and list(present) == allowed_nodes(row, nodes))
+    ):
         return ""
     return (
         f"its device {disk.path} has {_size(disk.size_bytes)} on {node}, but had {_size(sizes[-1])} when it "
-        "was last mounted; rescan or attach the right disk, or if this is the right one, stop the unit and "
-        "reset it with synodctl reset-failed"
+        f"was last mounted; rescan or {_ACCEPT}"
     )
 
 
@@ -258,20 +319,14 @@ def defects(rows: Rows, row: Row, nodes: Nodes) -> list[str]:
     if not row.disks or row.desired is not Desired.STARTED:
         return []
     found = []
-    for node in _allowed(row, nodes):
+    for node in allowed_nodes(row, nodes):
         disk = row.disks.get(node)
         if disk is not None and disk.is_missing and nodes[node].is_present:
             is_defect = stays_missing(rows, row, nodes, node) or node in row.fail_counts
             found += [missing(disk, node)] if is_defect else []
+        if disk is not None and nodes[node].is_present:
+            found += filter(None, [wrong_file_system(row, node, dict(disk.file_systems))])
     online = {name: disk for name, disk in _present(row, nodes).items() if nodes[name].is_present}
     if _is_single(row) and len({disk.size_bytes for disk in online.values()}) > 1:
         found.append(_sizes(online))
     return found
-
-
-def is_reserved(row: Row, node: NodeName) -> bool:
-    """Whether all disks below the mounts of a unit are reserved under the node's present grant.
-
-    A successor then preempts that key before it mounts, or does not mount. No node reserves a disk yet.
-    """
-    return False

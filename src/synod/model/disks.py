@@ -4,20 +4,23 @@
 The code calls such a device a *disk*, because "device" alone means a fence device.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
+from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName
 
 TEXT_LENGTH_MAX: Final = 300
 """The maximum length of each text in a Disk, in characters. It is enough for a path in /dev/disk/by-path."""
+RESERVATION_LEVEL: Final = 3
+"""The feature level from which nodes report file systems, and reserve disks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disk:
-    """The device of a mount or swap on one node. An ordinary mount or unmount changes no field.
+    """The device of a mount or swap on one node. A mount or unmount under one grant changes no field.
 
-    Any other unit has only ``fault`` and ``is_unwatched``, for the mounts among its parts.
+    Any other unit has only ``fault``, ``is_unwatched`` and the later fields, for the mounts among its parts.
     """
 
     unit: UnitName
@@ -37,6 +40,22 @@ class Disk:
     """Whether the mount's start job pulls in local units that may create the device."""
     is_unwatched: bool = False
     """Whether synod-disks.service has stopped reporting. The other fields are from its last report."""
+    file_systems: tuple[tuple[UnitName, str], ...] = field(default=(), metadata={SINCE: 3})
+    """The mounts whose device has a UUID that ``Row.file_systems`` lacks, each with that UUID."""
+    ids: tuple[str, ...] = field(default=(), metadata={SINCE: 3})
+    """The WWIDs of the whole disks below the devices. For a missing device, those that the log has."""
+    sharer: str = field(default="", metadata={SINCE: 3})
+    """What else uses one of those disks on the node, apart from the mounts of the cluster."""
+    refusal: str = field(default="", metadata={SINCE: 3})
+    """Why the node cannot reserve all that the unit writes to."""
+    held: tuple[str, ...] = field(default=(), metadata={SINCE: 3})
+    """The WWIDs of the disks that may have the node's key (reservations.py)."""
+    epoch: int = field(default=0, metadata={SINCE: 3})
+    """The epoch in that key."""
+    is_reserved: bool = field(default=False, metadata={SINCE: 3})
+    """Whether the node has taken all disks with that key, and does not give them up."""
+    may_write: bool = field(default=False, metadata={SINCE: 3})
+    """Whether it has had them reserved under a grant, and has not seen the unit down since that grant."""
 
     @property
     def is_missing(self) -> bool:
@@ -46,7 +65,8 @@ class Disk:
     @property
     def is_blank(self) -> bool:
         """Whether there is nothing to record, as for a tmpfs or a healthy network file system."""
-        return not (self.path or self.fault or self.is_unwatched)
+        has_disks = self.ids or self.held or self.refusal or self.file_systems
+        return not (self.path or self.fault or self.is_unwatched or has_disks)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,16 +2,22 @@
 """Runs synod-disks.service while this node has mounts to watch, and translates its reports."""
 
 import asyncio
+import contextlib
+import hashlib
 import logging
+import socket
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from synod.api.parameters import SeenDisk
-from synod.api.replies import WatchedMount
+from synod.api.parameters import SeenDisk, SeenStorage
+from synod.api.replies import DiskOrders, StorageOrder, WatchedMount
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.config.mounts import MountSettings
-from synod.engine.protocol.events import DiskSeen, DisksSeen, Event
+from synod.early.disks.reservation import key_of
+from synod.early.paths import DISKS_SOCKET, root_directory
+from synod.engine.protocol.effects import DiskOrder, OrderDisks
+from synod.engine.protocol.events import DiskFailure, DiskSeen, DisksSeen, Event, OrderDone, OrdersDone
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
 from synod.model.disks import TEXT_LENGTH_MAX, Disk
@@ -33,7 +39,8 @@ class DiskService:
         self._mounts: Mapping[UnitName, MountSettings] = {}
         self._owners: dict[UnitName, UnitName] = {}
         self.watched: list[WatchedMount] = []
-        """The reply to each report."""
+        self._orders: dict[str, DiskOrder] = {}
+        self._cluster_id = ""
         self._silent_sec = 0
         self._is_counting = False
         self._has_services = False
@@ -59,6 +66,20 @@ class DiskService:
             self._is_counting, self._silent_sec = True, 0
             spawn(self._count_silence())
 
+    def attach(self) -> Callable[[OrderDisks], None]:
+        """Return the receiver of a new engine's orders. Those of an earlier membership are void."""
+        self._orders = {}
+        return self._order
+
+    def _order(self, effect: OrderDisks) -> None:
+        self._cluster_id = effect.cluster_id
+        self._orders = {hashlib.sha256(repr(one).encode()).hexdigest(): one for one in effect.orders}
+        if not self.watched:  # the service outlasts the last mount until its disks are released
+            spawn(self._inform())
+        flags = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, flags) as service:
+            service.sendto(b"\n", f"{root_directory()}/{DISKS_SOCKET}")  # else it asks with its next report
+
     async def _count_silence(self) -> None:
         """Tell the engine when the reports stop. The state of the unit would not show a process that hangs.
 
@@ -75,15 +96,18 @@ class DiskService:
 
     async def _inform(self) -> None:
         try:
-            if not (self.watched or self._has_services):
+            if not (self.watched or self._has_services or self._orders):
                 await self._manager.stop_unit(SERVICE)
             elif (await self._manager.start_unit(SERVICE, "fail")).result == "done":
                 await self._manager.reload_unit(SERVICE, "fail")
         except SynodError as error:
             _logger.warning("Cannot pass the mounts to %s: %s", SERVICE, error)
 
-    def take(self, disks: Iterable[SeenDisk]) -> None:
-        """Pass a report to the engine, without what the service saw with older settings."""
+    def take(self, disks: Iterable[SeenDisk], storage: Iterable[SeenStorage]) -> DiskOrders:
+        """Pass a report to the engine, without what the service saw with older settings, and reply."""
+        # First, so that no start takes the outcome for a missing device as that for one which has appeared.
+        done = (_done(self._orders[one["order"]], one) for one in storage if one["order"] in self._orders)
+        self._feed(OrdersDone(outcomes=tuple(done)))
         found, self._silent_sec = [], 0
         for one in disks:
             unit = UnitName(one["unit"])
@@ -107,6 +131,36 @@ class DiskService:
             )
             found.append(seen)
         self._feed(DisksSeen(disks=tuple(found)))
+        orders = [_order(name, one, self._cluster_id) for name, one in self._orders.items()]
+        return {"mounts": self.watched, "orders": orders}
+
+
+def _order(name: str, order: DiskOrder, cluster_id: str) -> StorageOrder:
+    return {
+        "id": name,
+        "unit": order.unit,
+        "known": list(order.known),
+        "file_systems": dict[str, str](order.file_systems),
+        "epoch": order.epoch,
+        "key": key_of(cluster_id, order.key_epoch),
+        "held": list(order.held),
+        "take": list(order.take),
+        "release": list(order.release),
+    }
+
+
+def _done(order: DiskOrder, seen: SeenStorage) -> OrderDone:
+    return OrderDone(
+        order=order,
+        ids=tuple(map(_text, seen["ids"])),
+        gap=_text(seen["gap"]),
+        sharer=_text(seen["sharer"]),
+        file_systems=tuple(
+            (UnitName(unit), _text(one)) for unit, one in sorted(seen["file_systems"].items())
+        ),
+        failure=DiskFailure(seen["failure"]) if seen["failure"] else None,
+        problem=_text(seen["problem"]),
+    )
 
 
 def _watched(unit: UnitName, spec: UnitSpec, mount: MountSettings) -> WatchedMount:

@@ -7,4 +7,7 @@ The agent cannot do this itself: its sandbox hides the devices, and a disk that 
 - device: whether a block device exists, its size, and who uses it.
 - data, data_evidence, storage: where services keep their data, and on what kind of storage.
 - io_check: the built-in check of a mounted file system.
+- keeper: reserves the disks below a unit, and reads the UUIDs of its file systems, as the agent orders.
+- stack: the disks below a device, and the other devices on them.
+- reservation: the steps that take a disk or give it up (pure). ioctls has their commands.
 """

@@ -45,17 +45,20 @@ class Device(NamedTuple):
         return int(self.attribute("size") or 0) * SECTOR_BYTES
 
     @property
+    def properties(self) -> dict[str, str]:
+        """What udev has found when it last examined the device."""
+        lines = (line.partition("=") for line in _read(f"/run/udev/data/b{self.number}").split("\n"))
+        return {key[2:]: value for key, _, value in lines if key.startswith("E:")}
+
+    @property
     def identity(self) -> str:
         """The best of _IDENTITIES that udev knows, or ""."""
-        lines = (line.partition("=") for line in _read(f"/run/udev/data/b{self.number}").split("\n"))
-        known = {key: value for key, _, value in lines}
-        return next(filter(None, (known.get(f"E:{key}") for key in _IDENTITIES)), "")
+        return next(filter(None, map(self.properties.get, _IDENTITIES)), "")
 
     @property
     def holders(self) -> "list[Device]":
         """The devices that are built on this device."""
-        names = _list(f"/sys/class/block/{self.name}/holders")
-        return [Device(Device("", name).attribute("dev"), name) for name in names]
+        return list(map(named, list_directory(f"/sys/class/block/{self.name}/holders")))
 
     @property
     def node(self) -> str:
@@ -75,11 +78,17 @@ def _read(path: str) -> str:
         return ""
 
 
-def _list(path: str) -> list[str]:
+def list_directory(path: str) -> list[str]:
+    """List a directory of sysfs or procfs, which may be gone."""
     try:
         return sorted(os.listdir(path))
     except OSError:
         return []
+
+
+def named(name: str) -> Device:
+    """Return the device that has a name in /sys/class/block."""
+    return Device(Device("", name).attribute("dev"), name)
 
 
 def numbered(number: str) -> Device | None:
@@ -134,12 +143,12 @@ def kernel_user(device: Device, mounts: list[Mount]) -> str:
         return "it is a swap area"
     if os.path.exists("/run/systemd/container"):
         return ""  # the rest would show the users in all containers of the host
-    for name in _list("/sys/block"):
+    for name in list_directory("/sys/block"):
         if name.startswith("loop") and Device("", name).attribute("loop/backing_file") == device.node:
             return f"held by {name}"
     # A file system has such a directory for as long as it exists, in whichever namespace.
     places = [f"/sys/fs/{kind}/{device.name}" for kind in ("ext4", "xfs", "f2fs")]
-    places += [f"/sys/fs/btrfs/{uuid}/devices/{device.name}" for uuid in _list("/sys/fs/btrfs")]
+    places += [f"/sys/fs/btrfs/{uuid}/devices/{device.name}" for uuid in list_directory("/sys/fs/btrfs")]
     return "mounted in another namespace, or lazily unmounted" if any(map(os.path.exists, places)) else ""
 
 
@@ -177,8 +186,8 @@ class Openers:
 
 
 def _descriptors() -> list[str]:
-    pids = filter(str.isdecimal, _list("/proc"))
-    return [f"/proc/{pid}/fd/{fd}" for pid in pids for fd in _list(f"/proc/{pid}/fd")]
+    pids = filter(str.isdecimal, list_directory("/proc"))
+    return [f"/proc/{pid}/fd/{fd}" for pid in pids for fd in list_directory(f"/proc/{pid}/fd")]
 
 
 def _leads_to(link: str, path: str) -> bool:

@@ -3,10 +3,10 @@
 
     synod-disks SOCKET
 
-It calls the agent when something has changed, after each failed check from the threshold on, on SIGHUP, and
-every REPORT_SEC. The reply lists the mounts to watch. Events of the kernel make a change known within
-milliseconds, because a start on another node may follow at once. A look every second finds the changes that
-cause no event.
+It calls the agent when something has changed, after each failed check from the threshold on, when the agent
+asks for it, and every REPORT_SEC. The reply lists the mounts to watch, and the orders for their disks.
+Events of the kernel make a change known within milliseconds, because a start on another node may follow at
+once. A look every second finds the changes that cause no event.
 """
 
 import contextlib
@@ -24,13 +24,14 @@ from synod.early.disks import data as service_data
 from synod.early.disks import device as devices
 from synod.early.disks.device import Device, Openers
 from synod.early.disks.io_check import IoCheck
+from synod.early.disks.keeper import Keeper, device_of
 from synod.early.mount_table import Mount, read_table, top_mount
 from synod.early.notify import notify
-from synod.early.paths import GRANTS, MEMBER, root_directory
+from synod.early.paths import DISKS_SOCKET, GRANTS, MEMBER, root_directory
 
 if TYPE_CHECKING:
-    from synod.api.parameters import SeenDisk
-    from synod.api.replies import WatchedMount
+    from synod.api.parameters import SeenDisk, SeenStorage
+    from synod.api.replies import DiskOrders, WatchedMount
 
 AGENT_SEC = 5
 LOOK_SEC = 1
@@ -55,9 +56,16 @@ class Events:
         self._poll.register(self._table, select.POLLPRI)
         self._signals, writer = os.pipe2(os.O_NONBLOCK)
         signal.set_wakeup_fd(writer)
-        for number in (signal.SIGHUP, signal.SIGCHLD):
+        for number in (signal.SIGHUP, signal.SIGCHLD, signal.SIGTERM):
             signal.signal(number, lambda *_: None)
         self._poll.register(self._signals, select.POLLIN)
+        self.is_stopped = False
+        """Whether SIGTERM has arrived."""
+        calls = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        with contextlib.suppress(OSError):  # the agent's orders then wait for the next report
+            calls.bind(f"{root_directory()}/{DISKS_SOCKET}")
+        self._calls = calls.detach()
+        self._poll.register(self._calls, select.POLLIN)
         self._opens: int = self._libc.inotify_init1(os.O_NONBLOCK)
         if self._opens >= 0:
             self._poll.register(self._opens, select.POLLIN)
@@ -74,13 +82,15 @@ class Events:
         )
 
     def wait(self, seconds: float) -> tuple[bool, bool]:
-        """Return whether SIGHUP has arrived, and whether a watched device was opened."""
+        """Return whether a report is asked for, and whether a watched device was opened."""
         time.sleep(PAUSE_SEC)
         ready = [
             fd for fd, _ in self._poll.poll(max(seconds - PAUSE_SEC, 0) * 1000 + 1) if fd != self._table
         ]
         data = {fd: _drain(fd) for fd in ready}
-        return signal.SIGHUP in data.get(self._signals, b""), self._opens in data
+        signals = data.get(self._signals, b"")
+        self.is_stopped = self.is_stopped or signal.SIGTERM in signals
+        return signal.SIGHUP in signals or self._calls in data, self._opens in data
 
 
 def _drain(fd: int) -> bytes:
@@ -97,6 +107,7 @@ class Watcher:
     def __init__(self, events: Events) -> None:
         self._events = events
         self.mounts: list[WatchedMount] = []
+        self.keeper = Keeper()
         self._checks: dict[str, IoCheck] = {}
         self._openers: dict[Device, Openers] = {}
         self._report_by: dict[str, float] = {}
@@ -117,8 +128,8 @@ class Watcher:
         for openers in self._openers.values():
             openers.is_outdated = True
 
-    def look(self, now: float) -> "list[SeenDisk]":
-        """Advance the checks, and describe each mount."""
+    def look(self, now: float) -> "tuple[list[SeenDisk], list[SeenStorage]]":
+        """Advance the checks and the orders, and describe each mount and each order's outcome."""
         table = read_table()
         self._follow_mounts(table, now)
         with contextlib.suppress(ChildProcessError):
@@ -132,7 +143,10 @@ class Watcher:
             mounted.setdefault(devices.mounted_from(mount), []).append(mount)
         before, self._openers = self._openers, {}
         disks = [self._describe(settings, mounted, before, now) for settings in self.mounts]
-        return [disk for disk in disks if not self._awaits_udev(disk, now)]
+        storage = self.keeper.look(
+            self.mounts, table, lambda one: self._user(one, mounted.get(one, []), before, now), now
+        )
+        return [disk for disk in disks if not self._awaits_udev(disk, now)], storage
 
     def _awaits_udev(self, disk: "SeenDisk", now: float) -> bool:
         """Whether it is too early to call a device missing, as right after mkfs or a login to a target."""
@@ -199,12 +213,9 @@ class Watcher:
         openers = self._openers[device] = self._openers.get(device, before.get(device, Openers(device)))
         self._events.watch(device)
         # Behind an open gate, the cluster may mount the device at any moment.
-        gates = (f"{root_directory()}/{GRANTS}/{one['unit']}" for one in self.mounts if _is_on(one, device))
-        return openers.user(now, may_probe=bool(openers) and not any(map(os.path.exists, gates)))
-
-
-def _is_on(settings: "WatchedMount", device: Device) -> bool:
-    return os.path.realpath(settings["device"] or "/") == device.node
+        ours = (one["unit"] for one in self.mounts if openers and device_of(one["device"]) == device)
+        gates = [f"{root_directory()}/{GRANTS}/{unit}" for unit in ours]
+        return openers.user(now, may_probe=bool(gates) and not any(map(os.path.exists, gates)))
 
 
 def main(arguments: list[str]) -> int:
@@ -216,15 +227,16 @@ def main(arguments: list[str]) -> int:
     events = Events()
     watcher, reported, report_at = Watcher(events), None, 0.0
     notify("READY=1")
-    while os.path.exists(f"{root_directory()}/{MEMBER}"):
+    while (is_member := os.path.exists(f"{root_directory()}/{MEMBER}")) and not events.is_stopped:
         notify("WATCHDOG=1")
-        disks = watcher.look(time.monotonic())
-        if disks != reported or report_at <= time.monotonic() or any(d["has_just_failed"] for d in disks):
+        disks, storage = seen = watcher.look(time.monotonic())
+        if seen != reported or report_at <= time.monotonic() or any(d["has_just_failed"] for d in disks):
             report_at = time.monotonic() + REPORT_SEC
-            has_succeeded, data = call("report-disks", {"disks": disks}, AGENT_SEC, arguments[1])
-            reported = disks if has_succeeded else None
-            if has_succeeded and data != watcher.mounts:
-                watcher.mounts = cast("list[WatchedMount]", data)
+            report: dict[str, object] = {"disks": disks, "storage": storage}
+            has_succeeded, data = call("report-disks", report, AGENT_SEC, arguments[1])
+            reported, reply = seen if has_succeeded else None, cast("DiskOrders", data)
+            if has_succeeded and reply != {"mounts": watcher.mounts, "orders": watcher.keeper.orders}:
+                watcher.mounts, watcher.keeper.orders = reply["mounts"], reply["orders"]
                 continue
         is_busy = watcher.has_openers or any(disk["user"] for disk in disks)
         now = time.monotonic()
@@ -233,4 +245,6 @@ def main(arguments: list[str]) -> int:
         reported = None if has_hung_up else reported
         if was_opened:
             watcher.opened()
+    if not is_member:
+        watcher.keeper.leave(watcher.mounts, read_table())
     return 0

@@ -4,6 +4,7 @@
 - It reports each change to the log, where model/disk_rules.py draws the conclusions for all nodes.
 - It delays the start of an exclusive mount or swap until those conclusions are current and its device is
   there. If the device does not come, the start fails long before PID 1 would give up.
+- It delays a start until the disks are reserved (reservations.py), and fails it on another file system.
 - It turns a failed I/O check into a failure of the mount. If the disk hangs, so will the stop of the mount
   and of its dependents, which therefore counts as failed after HealthCheckTimeoutSec=.
 - It fails an exclusive unit if a mount among its parts ends unasked, loses its device or fails that check.
@@ -25,6 +26,7 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.losses import PartLosses
 from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.reservations import LocalReservations, Verdict
 from synod.model import disk_rules
 from synod.model.commands import Desired
 from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
@@ -36,9 +38,11 @@ REPORTS_USEC: Final = Usec(3 * USEC_PER_SEC)
 """How long a start waits for the first report about a new mount from each node."""
 DEVICE_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long a start waits for a missing device once its providers are up. udev may still be probing it."""
+ORDER_USEC: Final = Usec(30 * USEC_PER_SEC)
+"""How long a start waits for the answer of its disks. That is the kernel's timeout for a SCSI command."""
 SETTLE_USEC: Final = Usec(USEC_PER_SEC)
 """How long after the cluster's own unmount a use of the device is taken for a late view of that mount."""
-DISKS_MAX: Final = 200
+DISKS_MAX: Final = 100
 """The number of disks in one entry, which keeps it below the size limit of a command."""
 
 
@@ -75,12 +79,21 @@ class LocalDisks:
         self._settled_at: dict[UnitName, Usec] = {}
         self._ready_since: dict[UnitName, Usec] = {}
         """The granted mounts that are down, each with the time since when its providers have been up."""
+        self._answer_by: dict[UnitName, Usec] = {}
+        """For those that wait for an order: when they give up."""
         self._look_at: dict[UnitName, Usec] = {}
         self._delayed: Final[dict[UnitName, None]] = {}
         start_check.share_awaiting_disk(self._delayed)
         self._stop_by: dict[UnitName, Usec] = {}
         self._vanished: dict[UnitName, None] = {}
         """The per-node mounts and the parts that have lost their device while they were mounted."""
+        self.reservations: Final = LocalReservations(
+            view, lambda unit: start_check.may_start(unit, is_running=True)
+        )
+        self._with_devices: dict[UnitName, None] = {}
+        """The units that have a block device in What=, or a part with one."""
+        self._unverified: dict[UnitName, int] = {}
+        """The units that may start before their file systems are read, each with the epoch of its grant."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -93,6 +106,8 @@ class LocalDisks:
         """Take a report of synod-disks.service, which covers all mounts that it knows."""
         view, before = self._view, self._seen
         self._seen, self._parts = {one.disk.unit: one for one in event.disks}, {}
+        if not event.unwatched:
+            self._with_devices = {one.part_of or one.disk.unit: None for one in event.disks if one.disk.path}
         changed = (*self._seen.values(), *before.values())
         view.outbox.enqueue(
             one.part_of or one.disk.unit
@@ -172,8 +187,11 @@ class LocalDisks:
 
         The log must be current.
         """
-        view, followed = self._view, list(filter(self._has_mounts, units))
-        if not followed:
+        view, units = self._view, list(units)
+        changed = self.reservations.reconcile(units, self._with_devices)
+        followed = list(filter(self._has_mounts, dict.fromkeys((*units, *changed))))
+        writers = [unit for unit in units if unit in self.reservations.mounts_after or unit in self._delayed]
+        if not followed and not writers:
             return
         for unit in followed:
             seen = view.observed(unit)
@@ -185,10 +203,32 @@ class LocalDisks:
                     self._settled_at.setdefault(mount.unit, Usec(view.now + SETTLE_USEC))
             if reason := self._part_losses.follow(seen):
                 self._health.fail(unit, reason, is_quorate=is_quorate)
+            self._check_disks(unit)
             self._unreported[unit] = None
         self._report()
-        for unit in dict.fromkeys((*followed, *self._ready_since)):  # a mount may wait for another
+        for unit in dict.fromkeys((*followed, *writers, *self._ready_since)):  # a mount may wait for another
             self._follow_start(unit)
+
+    def _check_disks(self, unit: UnitName) -> None:
+        """Fail a unit that a disk rejects, or that finds another file system before or during its start."""
+        view, grant = self._view, self._view.grant(unit)
+        if grant is None or self._unverified.get(unit) != grant.epoch:
+            self._unverified.pop(unit, None)
+        verdict = self.reservations.verdicts.get(unit, Verdict())
+        reason = verdict.failure if verdict.is_lasting and not view.observed(unit).is_down else ""
+        # Without a failure, a group would try its nodes endlessly: the obstacle leaves with the provider.
+        if unit in self._unverified or (grant is not None and view.observed(unit).is_down):
+            found = dict(self.reservations.completed(Disk(unit=unit)).file_systems)
+            reason = reason or disk_rules.wrong_file_system(view.row(unit), view.me, found)
+            if self.reservations.file_systems(unit).items() >= dict(view.row(unit).file_systems).items():
+                self._unverified.pop(unit, None)
+        if reason:
+            self._fail(unit, reason)
+
+    def _fail(self, unit: UnitName, reason: str) -> None:
+        """Fail a unit for a reason that would recur on this node."""
+        if not self._exclusive.is_lost(unit):
+            self._exclusive.lose(unit, reason, rules_out_node=True)
 
     def _has_mounts(self, unit: UnitName) -> bool:
         """Whether a unit is a mount or swap, has a mount as a part, or had one at its last report."""
@@ -215,6 +255,7 @@ class LocalDisks:
             disk = Disk(unit=unit) if one is None else one.disk
             user = "" if disk.user and self._is_own_use(disk) else disk.user
             disk = replace(disk, user=user, fault=disk.fault or self._part_fault(unit)[:TEXT_LENGTH_MAX])
+            disk = self.reservations.completed(disk)
         return None if disk == logged or (disk.is_blank and logged.is_blank) else disk
 
     def _part_fault(self, unit: UnitName) -> str:
@@ -249,18 +290,68 @@ class LocalDisks:
     def _follow_start(self, unit: UnitName) -> None:
         view, was_delayed = self._view, unit in self._delayed
         self._delayed.pop(unit, None)
+        answer_by = self._answer_by.pop(unit, Usec(view.now + ORDER_USEC))
         is_due = view.grant(unit) is not None and view.observed(unit).is_down
         if not is_due or not self._start_check.may_start(unit, is_running=True):
             self._ready_since.pop(unit, None)
-        elif self._must_wait(unit, view.now - (since := self._ready_since.setdefault(unit, view.now))):
+            # A provider may come up later in this round, and the controller would not ask again.
+            if is_due and (unit in self._with_devices or unit in self.reservations.mounts_after):
+                self._delayed[unit] = None
+        elif self._must_wait(
+            unit, view.now - (since := self._ready_since.setdefault(unit, view.now)), answer_by
+        ):
             self._delayed[unit] = None
-            if ends := [since + span for span in (REPORTS_USEC, DEVICE_USEC) if since + span > view.now]:
+            times = (since + REPORTS_USEC, since + DEVICE_USEC, self._answer_by.get(unit, 0))
+            if ends := [time for time in times if time > view.now]:
                 self._look_at[unit] = Usec(min(ends))
         if was_delayed and unit not in self._delayed:
             view.outbox.enqueue([unit])
 
-    def _must_wait(self, unit: UnitName, waited: int) -> bool:
-        """Return whether a start must wait. Fail it if it has waited long enough for its device."""
+    def _must_wait(self, unit: UnitName, waited: int, answer_by: Usec) -> bool:
+        """Return whether a start must wait. Fail it if it has waited long enough."""
+        # A volume group needs no reservation to be safe, but a predecessor's would keep it from writing.
+        mounts = self.reservations.mounts_after.get(unit, ())
+        verdicts = (
+            self.reservations.verdicts.get(one, Verdict()) for one in mounts if one not in self._unwatched
+        )
+        if self._view.now < answer_by and any(one.is_pending or one.is_blocked for one in verdicts):
+            self._answer_by[unit] = answer_by
+            return True
+        return self._awaits_device(unit, waited) or self._awaits_reservation(unit, waited, answer_by)
+
+    def _awaits_reservation(self, unit: UnitName, waited: int, answer_by: Usec) -> bool:
+        view, row, grant = self._view, self._view.row(unit), self._view.grant(unit)
+        verdict, found = self.reservations.verdicts.get(unit), self.reservations.file_systems(unit)
+        verdict = verdict or self._verdict_without_report(unit)
+        if grant is None or verdict.is_blocked or (verdict.is_unheard and waited < REPORTS_USEC):
+            return True
+        if verdict.is_pending and (verdict.is_required or unit not in self._unwatched):
+            self._answer_by[unit] = answer_by
+            if view.now >= answer_by:
+                self._fail(unit, f"its disks do not answer on {view.me}; see: journalctl -u synod-disks")
+            return True
+        seen = (one for one in (self._seen.get(unit), *self._parts.get(unit, ())) if one is not None)
+        on_demand = [one.disk.unit for one in seen if one.disk.is_on_demand]
+        found = {mount: uuid for mount, uuid in found.items() if uuid or mount not in on_demand}
+        wrong = disk_rules.wrong_file_system(row, view.me, found)
+        if verdict.failure or wrong:
+            if verdict.is_lasting or wrong or waited >= DEVICE_USEC:
+                self._fail(unit, wrong or f"on {view.me}, {verdict.failure}")
+            return True
+        if not found.keys() >= disk_rules.required_file_systems(row).keys():
+            self._unverified[unit] = grant.epoch
+        return unit in self.reservations.verdicts and self._news(unit) is not None
+
+    def _verdict_without_report(self, unit: UnitName) -> Verdict:
+        """Judge by the log, which may show disks of a unit that the service has not described yet."""
+        view, row = self._view, self._view.row(unit)
+        if unit in self._seen or unit in self._parts:
+            return Verdict()
+        others = (view.state.nodes[node] for node, disk in row.disks.items() if disk.may_write)
+        is_required = any(node.name != view.me and not node.is_proved_off for node in others)
+        return Verdict(is_pending=is_required or bool(row.file_systems), is_required=is_required)
+
+    def _awaits_device(self, unit: UnitName, waited: int) -> bool:
         view, state, row = self._view, self._view.state, self._view.row(unit)
         if (vanished := self._vanished_part(unit)) and self._has_other_node(unit):
             if waited >= DEVICE_USEC and self._news(unit) is None:
