@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Fencing by SCSI persistent reservations. Source: sg_persist(8), and SPC-4, "Persistent reservations".
+"""Fencing by SCSI persistent reservations. Source: SPC-4, "Persistent reservations".
 
 Each node registers a key with each disk, once in a boot. That *unfences* it, and the key is its mark. It
 pings its watchdog after it has read that key from a disk. To fence it, a peer removes the key from all disks
@@ -8,21 +8,23 @@ with PREEMPT AND ABORT. Each rejects the node's writes at once, and the node is 
 Only a registered node can remove a key. So of two nodes that fence each other, the disk lets one succeed.
 """
 
-import re
 import time
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
-from synod.base.errors import ConfigError, RefusedError, StorageError
+from synod.base.errors import ConfigError, RefusedError, StorageError, TimedOutError
+from synod.early.disks import stack
+from synod.early.disks.device import Device, at, outermost
+from synod.early.disks.ioctls import DevicePath
 from synod.fence.disk import method
 from synod.fence.disk.method import Boot, Reading, Settings
 
-_REGISTRANTS_ONLY: Final = "--prout-type=5"
-"""Write Exclusive, Registrants Only: every registered node may write, and no other."""
-_UNIT_ATTENTION, _CONFLICT = 6, 24
-"""Exit statuses; see sg3_utils(8)."""
-_ATTENTIONS_MAX: Final = 5
-"""A disk reports each event, such as a new session, by failing one command."""
+_ResultT = TypeVar("_ResultT")
+_hung: Final[dict[str, Future[Any]]] = {}
+"""The last command of each disk that has not ended in time. No other follows until it has."""
 
 
 class Key(NamedTuple):
@@ -33,9 +35,9 @@ class Key(NamedTuple):
     """The timeout of the node's watchdog. 0 until the watchdog runs: such a key is no mark."""
     boot: str
 
-    def __str__(self) -> str:
-        """Return the argument for sg_persist."""
-        return f"0x{self.node}{self.watchdog_sec:02x}{self.boot}"
+    def __int__(self) -> int:
+        """Return the key as the disk has it."""
+        return int(f"{self.node}{self.watchdog_sec:02x}{self.boot}", 16)
 
     @property
     def wait_sec(self) -> int:
@@ -61,8 +63,9 @@ class Scsi:
         """Require that each disk has reservations, and a single path."""
         for disk in settings.disks:
             method.require_disk(disk)
-            if Path(disk).resolve().name.startswith("dm-"):
-                raise ConfigError(f"{disk} is no SCSI disk; with multipath, use Agent=fence_synod_sbd")
+            # A key belongs to one path. After the first fencing, the disk would reject the others.
+            if Path(disk).resolve().name.startswith("dm-") or outermost(whole := _whole(disk)) != whole:
+                raise ConfigError(f"{disk} is a mapping or a path of one; use Agent=fence_synod_sbd")
             self._keys(disk)
 
     def quorum(self, settings: Settings) -> int:
@@ -73,10 +76,10 @@ class Scsi:
         """Register without a mark first, so that a disk that refuses it resets nothing."""
         plain = key_of(me)
         for disk in settings.disks:
-            _register(disk, "--register-ignore", f"--param-sark={plain}")
+            _register(disk, plain)
             for old in self._keys(disk):
                 if old.node == plain.node and old.boot != plain.boot:  # that of an earlier session
-                    _out(disk, "--preempt", _REGISTRANTS_ONLY, f"--param-rk={plain}", f"--param-sark={old}")
+                    _preempt(disk, plain, old)
         self._disks, self._key = settings.disks, key_of(me, settings.watchdog_sec)
         return settings.watchdog_sec
 
@@ -90,7 +93,7 @@ class Scsi:
 
     def mark(self, disk: str) -> None:
         """Replace this node's key, or register one."""
-        _register(disk, "--register-ignore", f"--param-sark={self._key}")
+        _register(disk, self._key)
 
     def locate(self, settings: Settings, target: Boot, limit_sec: int) -> int:
         """Require that all disks have had the mark."""
@@ -98,10 +101,10 @@ class Scsi:
 
     def fence(self, settings: Settings, target: Boot) -> None:
         """Remove the key, and wait. The first fencing reserves the disk: all nodes have keys by then."""
-        key, own = self._mark(settings, target), f"--param-rk={self._key}"
+        key = self._mark(settings, target)
         for disk in settings.disks:
-            _out(disk, "--reserve", _REGISTRANTS_ONLY, own)
-            _out(disk, "--preempt-abort", _REGISTRANTS_ONLY, own, f"--param-sark={key}")
+            _send(disk, lambda path: path.reserve(int(self._key)))
+            _preempt(disk, self._key, key)
         self._require_rejection(settings, target, key)
         time.sleep(key.wait_sec)
         self._require_rejection(settings, target, key)
@@ -128,41 +131,44 @@ class Scsi:
         return keys
 
     def _keys(self, disk: str) -> list[Key]:
-        listed = re.findall(r"^\s+0x([0-9a-f]+)$", _ask(disk, "--read-keys"), re.MULTILINE)
-        keys = [Key(text[:6], int(text[6:8], 16), text[8:]) for text in (one.zfill(16) for one in listed)]
+        listed = (f"{one:016x}" for one in _send(disk, DevicePath.read).keys)
+        keys = [Key(text[:6], int(text[6:8], 16), text[8:]) for text in listed]
         self._seen |= {(disk, key.node): key for key in keys if key.watchdog_sec}
         return keys
 
 
-def _run(disk: str, *arguments: str) -> tuple[int, str]:
-    argv = ("sg_persist", "--no-inquiry", *arguments, f"--device={disk}")
-    for _ in range(_ATTENTIONS_MAX):
-        status, output = method.finish(method.begin(argv, "sg3-utils"), disk)
-        if status != _UNIT_ATTENTION:
-            break
-    return status, output
+def _whole(disk: str) -> Device:
+    """Return the disk of a path, which may name a partition."""
+    with suppress(ValueError):
+        if (device := at(disk)) is not None and (whole := next(stack.below(device))) is not None:
+            return whole
+    raise StorageError(f"{disk} is missing or offline; check the path to the disk")
 
 
-def _ask(disk: str, question: str) -> str:
-    # udev examines a disk again whenever a descriptor for writing is closed.
-    status, output = _run(disk, "--in", "--readonly", question)
-    if status != 0:
-        raise StorageError(f"cannot read the SCSI reservations of {disk}; see: sg_persist -k {disk}")
-    return output
+def _send(disk: str, command: Callable[[DevicePath], _ResultT]) -> _ResultT:
+    """Run a command in a thread, which may hang with the disk. After a conflict, read what has happened."""
+    if (hung := _hung.get(disk)) is not None:
+        wait([hung], method.COMMAND_SEC)
+    if hung is None or hung.done():
+        pool = ThreadPoolExecutor(1)
+        future = pool.submit(command, DevicePath(_whole(disk)))
+        pool.shutdown(wait=False)
+        if wait([future], method.COMMAND_SEC).done:
+            try:
+                return future.result()
+            except OSError as error:
+                raise StorageError(f"cannot use {disk} for fencing: {error.strerror or error}") from None
+        _hung[disk] = future
+    raise TimedOutError(f"{disk} does not answer; check the path to the disk")
 
 
 def _is_reserved(disk: str) -> bool:
-    return "registrants only" in _ask(disk, "--read-reservation")
+    return _send(disk, DevicePath.read).holder is not None
 
 
-def _out(disk: str, *arguments: str) -> None:
-    """Change a reservation. After a conflict, the caller reads what has happened."""
-    status, _ = _run(disk, "--out", *arguments)
-    if status not in (0, _CONFLICT):
-        raise StorageError(f"{disk} refuses sg_persist {arguments[0]} (status {status}); see sg3_utils(8)")
+def _register(disk: str, key: Key) -> None:
+    _send(disk, lambda path: path.register(None, int(key)))
 
 
-def _register(disk: str, *arguments: str) -> None:
-    """Ask the disk to keep the keys when it loses its power, if it can."""
-    if _run(disk, "--out", *arguments, "--param-aptpl")[0] != 0:
-        _out(disk, *arguments)
+def _preempt(disk: str, own: Key, victim: Key) -> None:
+    _send(disk, lambda path: path.preempt(int(own), int(victim)))
