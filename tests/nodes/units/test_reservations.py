@@ -49,8 +49,8 @@ def keys(cluster: Cluster, node: str, lun: int = 0) -> list[str]:
 def writable_paths(cluster: Cluster, node: str, lun: int = 0) -> int:
     """Count the paths that accept a write to the first sector, which neither ext4 nor LVM uses."""
     write = "dd if=/dev/zero of=$path oflag=direct count=1"
-    script = f"for path in /dev/disk/by-path/*-lun-{lun}; do if {write} || {write}; then echo; fi; done"
-    return sh(cluster, node, script).count("\n")
+    script = f"for path in /dev/disk/by-path/*-lun-{lun}; do if {write} || {write}; then echo yes; fi; done"
+    return sh(cluster, node, script).count("yes")
 
 
 def mounted(cluster: Cluster, point: str = "/srv/data") -> list[str]:
@@ -64,7 +64,7 @@ def second_portal(cluster: Cluster) -> str:
 
 @pytest.fixture(scope="module")
 def cluster(module_lab: Cluster) -> Cluster:
-    made = replace(shared_disk.connect(module_lab), members=NODES)
+    made = replace(shared_disk.connect(module_lab), members=NODES, wait_sec=45)
     sh(made, ARRAY, f"mkdir /sys/kernel/config/target/iscsi/{iscsi.TARGET}/tpgt_1/np/{second_portal(made)}")
     at_once(lambda node: made.ok(node, "sh", "-ec", LOGIN, iscsi.TARGET, second_portal(made)), PAIR)
     join_all(made, is_fast=False)
@@ -195,9 +195,10 @@ def test_a_disk_is_free_while_something_else_uses_it(cluster: Cluster) -> None:
 
 
 def test_leave_leaves_no_reservation(cluster: Cluster) -> None:
-    cluster.ok(ARRAY, "synodctl", "drain", "node1")
+    """Without a quorum, no entry of the log leads to the release."""
     assert keys(cluster, "node1", SPARE_LUN)
-    cluster.lab.cut("node2", "node1")
-    sh(cluster, ARRAY, "systemctl kill --signal=STOP synod.service")  # without a quorum, no entry orders it
-    cluster.ok("node2", "synodctl", "leave", "--force", "--yes")
+    (holder,) = mounted(cluster)
+    for node in {*NODES} - {holder}:
+        cluster.ok(node, "systemctl", "stop", "synod.service")
+    cluster.ok(holder, "synodctl", "leave", "--force", "--yes")
     cluster.wait(lambda: keys(cluster, "node1", SPARE_LUN) == [], "the disk is free")
