@@ -182,8 +182,10 @@ GOLDEN: list[tuple[Command, str]] = [
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),),
                    disks=((B, "sbd"),)),
      "9710a1619091a162079192a162059192a162a3736264"),
-    (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
-     "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
+    (ReportDisks(node=A, disks=(Disk(unit=DB, file_systems=((DB, "f"),), ids=("i",), sharer="s", refusal="r",
+                                     held=("h",), epoch=7, is_reserved=True, may_write=True),)),
+     "93ccaba16191dc0011aa64622e73657276696365a000a0a0a0a0c2c29192aa64622e73657276696365a16691a169a173a172"
+     "91a16807c3c3"),
     (ReportData(node=A, found=(Data(unit=DB, local="l", is_certain=True, remote="r", shared="s"),)),
      "93ccc8a1619197aa64622e73657276696365a16cc3a172a173a0c2"),
     (NoteJobs(node=A, unit=DB, note=JobNote(timeout_usec=7, is_working=True, refusal="r", check_error="e")),
@@ -243,6 +245,8 @@ GOLDEN: list[tuple[Command, str]] = [
 OLDER: list[tuple[Command, str]] = [
     (MoveUnit(unit=DB, node=B, along=(DB,)), "940aaa64622e73657276696365a16291aa64622e73657276696365"),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
+    (ReportDisks(node=A, disks=(Disk(unit=DB, path="p", size_bytes=7, name="n", identity="i", user="u"),)),
+     "93ccaba1619199aa64622e73657276696365a17007a16ea169a175a0c2c2"),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),)),
      "9610a1619091a162079192a16205"),
     (

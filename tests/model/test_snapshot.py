@@ -222,7 +222,15 @@ anything = st.one_of(
         ReportDisks,
         node=nodes,
         disks=st.lists(
-            st.builds(Disk, unit=units, path=st.sampled_from(["", "/dev/a"]), size_bytes=st.integers(0, 2)),
+            st.builds(
+                Disk,
+                unit=units,
+                path=st.sampled_from(["", "/dev/a"]),
+                size_bytes=st.integers(0, 2),
+                file_systems=st.lists(st.tuples(units, st.sampled_from("12")), max_size=1).map(tuple),
+                held=st.sampled_from([(), ("naa.1",)]),
+                may_write=st.booleans(),
+            ),
             max_size=2,
         ).map(tuple),
     ),

@@ -119,7 +119,7 @@ HEALTH_CHECK: Final = Method("health-check", parameters.CheckParams, replies.Hea
 HEALTH_CHECK_FAILED: Final = Method("health-check-failed", parameters.FailedCheckParams, None)
 HEALTH_CHECK_PASSED: Final = Method("health-check-passed", parameters.UnitParams, None)
 NODE_CHECKED: Final = Method("node-checked", parameters.NodeCheckParams, None)
-REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, list[replies.WatchedMount])
+REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, replies.DiskOrders)
 REPORT_DATA: Final = Method("report-data", parameters.DataParams, replies.DataOrders)
 """The reply waits until a look is due."""
 MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None)

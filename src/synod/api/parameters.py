@@ -28,6 +28,10 @@ def _is_files(value: object) -> bool:
     return isinstance(value, dict) and all(isinstance(one, str | None) for one in value.values())
 
 
+def _is_text_list(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(one, str) for one in value)
+
+
 def _is_texts(value: object) -> bool:
     return isinstance(value, dict) and all(isinstance(one, str) for one in value.values())
 
@@ -149,6 +153,20 @@ class SeenDisk(TypedDict):
     has_just_failed: Flag
 
 
+class SeenStorage(TypedDict):
+    """The outcome of an order. ``OrderDone`` of the engine describes the fields."""
+
+    unit: Unit
+    order: Text
+    """``StorageOrder.id``."""
+    ids: Annotated[Sequence[str], Rule("a list of strings", _is_text_list)]
+    gap: Text
+    sharer: Text
+    file_systems: Annotated[Mapping[str, str], Rule("an object of strings", _is_texts)]
+    failure: Annotated[str, text("a kind of failure", ("", "error", "refused", "superseded").__contains__)]
+    problem: Text
+
+
 def _has_fields(value: object, kind: type) -> bool:
     return isinstance(value, dict) and all(
         rule.accepts(value.get(name)) for name, (rule, _) in fields_of(kind).items()
@@ -181,10 +199,15 @@ class DataParams(TypedDict):
     found: Annotated[Sequence[FoundData], list_of(Rule("the result of a look", _is_data))]
 
 
+def _is_storage(value: object) -> bool:
+    return _has_fields(value, SeenStorage)
+
+
 class DisksParams(TypedDict):
     """The devices of all mounts that synod-disks.service watches."""
 
     disks: Annotated[Sequence[SeenDisk], list_of(Rule("the description of a disk", _is_disk))]
+    storage: NotRequired[Annotated[Sequence[SeenStorage], list_of(Rule("an outcome", _is_storage))]]
 
 
 class BusyMountParams(UnitParams):

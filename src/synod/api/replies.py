@@ -251,7 +251,7 @@ class HealthCheck(TypedDict):
 
 
 class WatchedMount(TypedDict):
-    """An item of the reply to ``report-disks``. config/mounts.py describes the first fields."""
+    """A mount that synod-disks.service watches. config/mounts.py describes the first fields."""
 
     unit: str
     owner: str
@@ -263,6 +263,28 @@ class WatchedMount(TypedDict):
     """0 if the I/O check is switched off."""
     timeout_usec: int
     threshold: int
+
+
+class StorageOrder(TypedDict):
+    """An order for synod-disks.service. ``DiskOrder`` of the engine describes the fields."""
+
+    id: str
+    """Differs between two orders that differ."""
+    unit: str
+    known: list[str]
+    file_systems: dict[str, str]
+    epoch: int
+    key: int
+    held: list[str]
+    take: list[str]
+    release: list[str]
+
+
+class DiskOrders(TypedDict):
+    """The reply to ``report-disks``."""
+
+    mounts: list[WatchedMount]
+    orders: list[StorageOrder]
 
 
 class DataOrder(TypedDict):

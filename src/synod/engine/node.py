@@ -368,6 +368,8 @@ class Node:
                 components.disks.handle(event, is_quorate=self.log_core.quorate)
             case events.DataSeen():
                 components.data.handle(event)
+            case events.OrdersDone():
+                components.disks.reservations.handle(event)
             case events.TimeoutRead():
                 components.job_notes.timeout_read(event)
             case events.ForeignAddresses(units=units):

@@ -27,6 +27,7 @@ Units:
 - disks, disk_rules: what the nodes see of the devices of mounts, and where these may start.
 - data_reports, data: where services keep their data, and which nodes that leaves them.
 - proofs, shared_storage: which units and locks of a lost node each kind of proof ends.
+- reservations: which node may reserve the disks below a unit, and which must.
 - job_notes: the slow and the refused jobs of a unit on each node.
 - ocf, ocf_rules: the instances of OCF clones, and the rules for their commands.
 - copies: which copies of a replicated device are current.

@@ -11,6 +11,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Desired, NodeState, ResetFailed, StopReason
+from synod.model.disk_rules import forget_disks
 from synod.model.rows import NodeRow, Row
 
 _TRIGGER_TYPES: Final = ("timer", "socket", "path")
@@ -59,7 +60,7 @@ def reset_failed(
     for row in found:
         row.fail_counts = {}
         if command.units and row.desired is Desired.STOPPED:
-            row.known_disks = ()  # the administrator accepts another disk
+            forget_disks(row)  # the administrator accepts another disk
         # Each online node resets the unit in its PID 1 when it applies this entry.
         row.observed.update(
             {

@@ -153,6 +153,7 @@ def end_move(
 def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
     """End a grant that its holder has released."""
     row.lose(grant, command.ending, command.reason)
+    disk_rules.note_released(row, node.name)
     row.observed[node.name] = "failed" if command.ending is StopReason.FAILED else "inactive"
     row.has_been_up = row.has_been_up or command.was_up
     if command.ending is StopReason.STOPPED:

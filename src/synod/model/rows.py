@@ -212,6 +212,8 @@ class Row:
     """Whether the desired state must remain stopped (docs/safety.md, 6.7)."""
     data: dict[NodeName, Data] = field(default_factory=dict, metadata={SINCE: 3})
     """For a service: where it has kept data on each node on which it has run (data.py)."""
+    file_systems: tuple[tuple[UnitName, str], ...] = field(default=(), metadata={SINCE: 3})
+    """The unit, if it is a mount, and the mounts among its parts, each with the UUID of its file system."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""

@@ -86,7 +86,7 @@ def serving(pair: Cluster, method: str) -> Iterator[Bed]:
     units[MOUNT] = f"[Mount]\nWhat={disk}\nWhere=/var/lib/redis\n[X-Synod]\nOnStopFailure=fence\n"
     pair.write_units(units, PAIR)
     for unit in (MOUNT, REDIS, ADDRESS):
-        pair.wait(lambda unit=unit: len(pair.show(unit, "node1").get("reports", ())) == len(PAIR), unit)
+        pair.wait(lambda unit=unit: len(pair.show(unit, "node1").get("reports", ())) >= len(PAIR), unit)
     pair.ok("node1", "synodctl", "start", "--wait", ADDRESS)
     with writing(pair, for_lab("redis://:secret@192.0.2.110")) as writer:
         yield Bed(pair, writer, method)

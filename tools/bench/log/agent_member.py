@@ -89,6 +89,7 @@ class Agent:
             fencer=None,
             gossip=None,
             site_links=None,
+            order_disks=None,
             power_off=None,
             left=None,
             log_closed=None,

@@ -54,8 +54,8 @@ def was_paused(machine: Machine) -> bool:
 
 
 def may_outlast_lease(machine: Machine, unit: UnitName) -> bool:
-    """Whether a pause excuses a second copy of a unit. It never does for data (docs/safety.md, 3.5)."""
-    return was_paused(machine) and not may_have_disk(unit)
+    """Whether a pause excuses a second copy of a unit. For data, the disk must (docs/safety.md, 3.5)."""
+    return was_paused(machine) and (not may_have_disk(unit) or machine.storage.has_one_writer(unit))
 
 
 def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:

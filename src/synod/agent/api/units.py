@@ -24,13 +24,13 @@ from synod.api.parameters import (
 )
 from synod.api.replies import (
     DataOrders,
+    DiskOrders,
     Explanation,
     HealthCheck,
     UnitBounds,
     UnitDependencies,
     UnitDetails,
     UnitInfo,
-    WatchedMount,
 )
 from synod.base.errors import NoSuchObjectError, UsageError
 from synod.base.ids import NodeName, UnitName
@@ -217,10 +217,9 @@ async def node_checked(call: Call, params: NodeCheckParams) -> Pending[None]:
 
 
 @serves(methods.REPORT_DISKS)
-async def report_disks(call: Call, params: DisksParams) -> list[WatchedMount]:
-    """Pass a report of synod-disks.service to the engine, and return the mounts that it must watch."""
-    call.agent.disks.take(params["disks"])
-    return call.agent.disks.watched
+async def report_disks(call: Call, params: DisksParams) -> DiskOrders:
+    """Pass a report of synod-disks.service to the engine, and return what it must do."""
+    return call.agent.disks.take(params["disks"], params.get("storage", ()))
 
 
 @serves(methods.REPORT_DATA)

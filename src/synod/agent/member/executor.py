@@ -53,6 +53,7 @@ class Executor:
         activation_filter: ActivationFilter,
         watchdog: WatchdogFiles,
         fencer: Fencer,
+        order_disks: Callable[[effects.OrderDisks], None],
         power_off: Callable[[], None],
         left: Callable[[], None],
         log_closed: Callable[[effects.LogClosed], None],
@@ -71,6 +72,7 @@ class Executor:
         self._activation_filter = activation_filter
         self._watchdog = watchdog
         self._fencer = fencer
+        self._order_disks = order_disks
         self._power_off = power_off
         self._left = left
         self._log_closed = log_closed
@@ -113,6 +115,8 @@ class Executor:
                 self._jobs.refresh(effect)
             case effects.ReadTimer(unit=unit):
                 self._jobs.read_timer(unit)
+            case effects.OrderDisks():
+                self._order_disks(effect)
             case effects.FollowStop():
                 self._jobs.follow(effect)
             case effects.Reply(client=client, status=status, text=text):

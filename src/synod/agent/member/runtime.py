@@ -139,6 +139,7 @@ class RunningMember:
             activation_filter=unit_monitor.activation_filter,
             watchdog=watchdog,
             fencer=self._fencer,
+            order_disks=unit_monitor.disks.attach(),
             power_off=unit_monitor.must_power_off.set,
             left=left,
             log_closed=migration.closed,

@@ -9,6 +9,8 @@ from collections.abc import Iterable
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import SCSI_DISK
+from synod.model.data import shared_path
+from synod.model.reservations import why_unreserved
 from synod.model.rows import Row
 from synod.model.shared_storage import guards_late_writes, may_write_late, storage_of
 from synod.model.state import ClusterState
@@ -23,7 +25,8 @@ def _devices(state: ClusterState, node: NodeName) -> set[str]:
 
 def exposed_on(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> list[NodeName]:
     """List those nodes whose lease would not free a unit, because of what it writes to."""
-    return [name for name in nodes if may_write_late(row, state.nodes[name])]
+    exposed = (name for name in nodes if may_write_late(row, state.nodes[name]))
+    return [one for one in exposed if shared_path(row) or why_unreserved(state.rows, row, state.nodes, one)]
 
 
 def manual_takeover(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> str:
@@ -32,7 +35,8 @@ def manual_takeover(state: ClusterState, row: Row, nodes: Iterable[NodeName]) ->
         kinds, node = _devices(state, name), state.nodes[name]
         if "" not in kinds and may_write_late(row, node, are_disks_fenced=SCSI_DISK in kinds):
             storage = storage_of(row, name)
-            other = ", or use a disk with persistent reservations" if storage.startswith("/dev/") else ""
+            why = why_unreserved(state.rows, row, state.nodes, name) if storage.startswith("/dev/") else ""
+            other = f", or use a disk with persistent reservations ({why})" if why else ""
             return (
                 f"{name} is a virtual machine, which may be paused while {row.unit} writes to {storage}, "
                 f"so a takeover waits for its return or for confirm-off; {_REMEDY}{other}"

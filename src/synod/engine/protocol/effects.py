@@ -205,6 +205,32 @@ class RemoveUp:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DiskOrder:
+    """What synod-disks.service must do for the mounts of one unit. Disks are named by their WWIDs."""
+
+    unit: UnitName
+    known: tuple[str, ...]
+    """The disks that count as those of a missing device."""
+    file_systems: tuple[tuple[UnitName, str], ...]
+    """As in ``Row``. Without ``epoch``, a device is read only if it seems to have another UUID."""
+    epoch: int
+    """The grant for which the UUIDs must be read from the devices, or 0."""
+    key_epoch: int
+    held: tuple[str, ...]
+    """The disks to release if the node leaves its cluster."""
+    take: tuple[str, ...]
+    release: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OrderDisks:
+    """Replace the orders of synod-disks.service, which repeats them and answers with ``OrdersDone``."""
+
+    cluster_id: str
+    orders: tuple[DiskOrder, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MarkInUse:
     """Record that a unit's resource may be in use. It then has ``remains`` until its stop is proved."""
 
@@ -449,4 +475,5 @@ Effect = (
     | ReadTimeout
     | ReadTimer
     | FollowStop
+    | OrderDisks
 )

@@ -3,12 +3,14 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import Enum
 from typing import Final
 
 from synod.base.batching import EventBatch
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.streams import StreamKind
 from synod.base.usec import Usec
+from synod.engine.protocol.effects import DiskOrder
 from synod.engine.protocol.messages import LeaseRequest, PeerMessage, Relay
 from synod.engine.protocol.requests import AttributeRequest, Commit, KeepToken, Request
 from synod.gossip.members import Status
@@ -284,6 +286,38 @@ class DisksSeen:
     """If the service has stopped reporting: the annotated units whose mounts it should watch."""
 
 
+class DiskFailure(Enum):
+    """Why a disk was not taken or released."""
+
+    ERROR = "error"
+    REFUSED = "refused"
+    """It has no reservations, or a foreign key."""
+    SUPERSEDED = "superseded"
+    """It has the key of a later grant."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OrderDone:
+    """The outcome of an order. ``Disk`` describes ``ids`` and ``sharer``."""
+
+    order: DiskOrder
+    ids: tuple[str, ...]
+    gap: str
+    """Describes something that the unit may write to, and that is not among ``ids``."""
+    sharer: str
+    file_systems: tuple[tuple[UnitName, str], ...]
+    """The mounts whose devices were read, each with the UUID; "" if the device has none."""
+    failure: DiskFailure | None
+    problem: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OrdersDone:
+    """The orders that synod-disks.service has carried out since its devices last changed."""
+
+    outcomes: tuple[OrderDone, ...]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataSeen:
     """The result of a look that WatchData has requested."""
@@ -500,6 +534,7 @@ Event = (
     | SiteLinkLost
     | DisksSeen
     | DataSeen
+    | OrdersDone
     | TimeoutRead
     | TimerRead
     | StopFollowed

@@ -9,7 +9,7 @@ from synod.base.ids import NodeName
 from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.node import Node
 from synod.engine.status.failover import failover_obstacle
-from synod.model import adoption, data, disk_rules
+from synod.model import adoption, data, disk_rules, reservations
 from synod.model.commands import SKIPPED, AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_batch, is_failed
 from synod.model.node_names import unknown_nodes
@@ -35,6 +35,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         summary = surplus or stopped or _with_failures(_summary(row, result, states), row, states)
         refusals = _refusals(node, row, summary)
         dangers = [*disk_rules.dangers(node.state.rows, row, node.state.nodes), *_site_outages(node, row)]
+        dangers += reservations.waits(node.state.rows, row, node.state.nodes)
         notes = [text for text in dict.fromkeys((*dangers, *refusals, *defects)) if text not in summary]
         notes += _data_notes(row, states, "; ".join((summary, *notes)))
         is_overdue = node.outages.is_overdue(row, result)

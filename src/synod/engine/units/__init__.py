@@ -18,7 +18,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 - outages, job_notes: whether a unit is down past its time to start; slow and refused jobs.
 - timers: makes up for the missed run of a timer.
 - data: has services watched for data on this node's own disk, and reports it.
-- disks: the devices of mounts, and their I/O checks.
+- disks, reservations: the devices of mounts and their I/O checks; the orders for the disks below them.
 - reset: resets failed units in PID 1 for ``synodctl reset-failed``.
 - late: tells instances that began after a unit's first annotation from pre-existing instances.
 - rogue, spec_drift: instances without a grant; annotations that differ between nodes.

@@ -26,6 +26,7 @@ from synod.base.errors import ConfigError, RefusedError, StorageError, SynodErro
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
+from synod.early.paths import FENCE_DISKS
 from synod.early.standard_streams import ensure_standard_streams
 from synod.fence.config import FenceDevice, load_fence
 from synod.fence.disk.agents import (
@@ -144,6 +145,8 @@ class Service:
             self._methods[Path(device.agent).name],
             read_settings(read_options(device.options)),
         )
+        with suppress(StorageError):  # without this file, no mount reserves any disk
+            write_file(self._paths.root / FENCE_DISKS, "\n".join(settings.disks).encode())
         method.check(settings)
         if self._armed() == boot:
             raise RefusedError(f"{UNIT} has ended while it watched the disks; reboot this node")

@@ -8,7 +8,7 @@ node, the others have to go there too, or the follower cannot run. This module f
 from collections.abc import Iterator
 
 from synod.base.ids import NodeName, UnitName
-from synod.model import data
+from synod.model import data, disk_rules
 from synod.model.node_checks import pending_checks
 from synod.model.rows import Row, barred
 from synod.model.state import ClusterState
@@ -61,6 +61,7 @@ def cannot_follow(state: ClusterState, row: Row) -> bool:
     return any(
         barred(row.spec, node, pending_checks(state.rows, state.edges, node))
         or data.obstacle(row, node.name)
+        or disk_rules.file_system_obstacle(row, node.name)
         for node in nodes
     )
 

@@ -6,5 +6,6 @@
 - pid1, pid1_jobs, pid1_state: the model of PID 1, its transactions, and its state of a unit.
 - unit_files: the output of the generator, and the template units.
 - disk, network, watchdog: the disk under the log, streams and datagrams, and synod-watchdog.service.
+- storage: shared disks and their reservations.
 - locks: the programs that use locks.
 """

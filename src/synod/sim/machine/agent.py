@@ -39,6 +39,7 @@ from synod.sim.machine.locks import LockClients
 from synod.sim.machine.network import HEARTBEAT_TIMEOUT_USEC, Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
+from synod.sim.machine.storage import Storage
 from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_saved_state
 from synod.sim.machine.watchdog import Watchdog
 
@@ -81,6 +82,7 @@ class Machine(Protocol):
     hardware_read: events.HardwareRead
     files: UnitFiles
     locks: LockClients
+    storage: Storage
     disks: dict[UnitName, events.DiskSeen]
     data: dict[UnitName, Data]
     run: dict[str, int]
@@ -434,6 +436,8 @@ class Agent:
                 self.bus.refresh(effect)
             case effects.ReadTimer(unit=unit):
                 self.bus.hear(machine.read_timer(unit))
+            case effects.OrderDisks():
+                machine.storage.order(effect, self._later, self.bus.hear)
             case effects.FollowStop():
                 self.bus.follow(effect)
             case effects.Report():

@@ -32,6 +32,7 @@ from synod.sim.machine.locks import LockClients
 from synod.sim.machine.network import Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
+from synod.sim.machine.storage import Storage
 from synod.sim.machine.unit_files import (
     STOP,
     UP,
@@ -104,6 +105,7 @@ class Machine:
         """What synod-disks.service sees. A mount that is not listed has no block device."""
         self.data: dict[UnitName, Data] = {}
         """What it finds for the services whose files point to data. Set this before their annotations."""
+        self.storage = Storage(name, self.disks)
         self.failing_checks: dict[UnitName, None] = {}
         """The units with NodeCheck= whose command fails on this machine."""
         self.counts_checks = True
@@ -463,6 +465,7 @@ class Machine:
         """Change the device of a mount, or the result of its I/O check."""
         self.disks[seen.disk.unit] = replace(seen, has_just_failed=False)
         if self.agent is not None:
+            self.storage.devices_changed()
             self.agent.bus.report_disks(seen)
         self.services.set_device(seen.disk.unit, is_present=not seen.disk.is_missing)
 
