@@ -20,7 +20,8 @@ OPEN_FOR_EVER = "exec sleep infinity <>/mnt/shop/numbers"
 def test_no_write_and_no_lock_is_lost_in_a_move_and_a_power_loss(recipe: Recipe) -> None:
     with installed(recipe, deb()) as bed:
         for kind in select(KINDS, "move,power", "kind"):
-            assert play(bed, kind, has_namespace=True).problems == [], kind.name
+            if kind.applies_to(recipe):
+                assert play(bed, kind, has_namespace=True).problems == [], kind.name
 
 
 @pytest.mark.parametrize(

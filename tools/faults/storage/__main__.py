@@ -125,7 +125,7 @@ def _outcome(trial: Trial) -> str:
         return f"FAILED: {'; '.join(trial.problems)}"
     if trial.recipe == gfs2.NAME:
         return "waited for a quorum" if trial.waited_for_copy else "went on"
-    return "waited for the current copy" if trial.waited_for_copy else f"runs on {trial.mounted_on[0]}"
+    return "waited for its data" if trial.waited_for_copy else f"runs on {trial.mounted_on[0]}"
 
 
 def _row(trial: Trial) -> tuple[object, ...]:

@@ -18,21 +18,27 @@ MEDIUM: Final = PRIVATE_DISKS[0]
 
 _PORTAL: Final = for_lab("198.51.100.10")
 _INITIATOR: Final = "iqn.2001-04.com.example"
-# Each server reaches the medium through a mapping of its own, so that the disk can hang for one of them.
+# Without reservations, each server reaches the medium through a mapping of its own, so that the disk can
+# hang for one of them. Reservations belong to a store, so they need a common one.
 _EXPORT: Final = """
-target=$1 medium=$2 portal=$3 initiator=$4; shift 4
+target=$1 medium=$2 portal=$3 initiator=$4 has_reservations=$5; shift 5
 ip address add $portal/24 dev eth1
 modprobe -a dm_mod target_core_iblock iscsi_target_mod
 mountpoint -q /sys/kernel/config || mount -t configfs configfs /sys/kernel/config
+mkdir -p /var/target/pr
 group=/sys/kernel/config/target/iscsi/$target/tpgt_1
 for node; do
-    dmsetup create $node --table "0 $(blockdev --getsz $medium) linear $medium 0"
-    store=/sys/kernel/config/target/core/iblock_0/$node lun=$group/lun/lun_${node#node}
+    [ $has_reservations = 1 ] && owner=$1 || owner=$node
+    store=/sys/kernel/config/target/core/iblock_0/$owner lun=$group/lun/lun_${owner#node}
     mkdir -p $store $lun $group/acls/$initiator:$node/lun_0
-    echo udev_path=/dev/mapper/$node >$store/control
-    echo 1 >$store/enable
-    echo 0123456789abcdef >$store/wwn/vpd_unit_serial
-    ln -s $store $lun/store
+    if [ $owner = $node ]; then
+        dmsetup create $node --table "0 $(blockdev --getsz $medium) linear $medium 0"
+        echo udev_path=/dev/mapper/$node >$store/control
+        echo 1 >$store/enable
+        echo 0123456789abcdef >$store/wwn/vpd_unit_serial
+        echo $has_reservations >$store/attrib/emulate_pr
+        ln -s $store $lun/store
+    fi
     ln -s $lun $group/acls/$initiator:$node/lun_0/lun
 done
 mkdir $group/np/$portal:3260
@@ -41,7 +47,7 @@ echo 1 >$group/enable
 """
 # The commands that hang in the array fail. No fencing could keep an array from executing them late.
 _RESUME: Final = """
-[ "$(dmsetup info -c --noheadings -o suspended $1)" = Suspended ] || exit 0
+[ "$(dmsetup info -c --noheadings -o suspended $1 2>&1)" = Suspended ] || exit 0
 table=$(dmsetup table $1)
 dmsetup wipe_table --noflush --nolockfs $1
 until [ "$(dmsetup info -c --noheadings -o suspended $1)" = Active ]; do dmsetup resume $1; done
@@ -75,6 +81,7 @@ class Iscsi:
     """LUN 0 of a target on ``ARRAY``."""
 
     target: str
+    has_reservations: bool = False
 
     @property
     def device(self) -> str:
@@ -83,7 +90,8 @@ class Iscsi:
 
     def provide(self, cluster: Cluster) -> None:
         """Export the disk, and give each server a name of its own."""
-        cluster.ok(ARRAY, "sh", "-ec", _EXPORT, "sh", self.target, MEDIUM, _PORTAL, _INITIATOR, *SERVERS)
+        arguments = self.target, MEDIUM, _PORTAL, _INITIATOR, str(int(self.has_reservations)), *SERVERS
+        cluster.ok(ARRAY, "sh", "-ec", _EXPORT, "sh", *arguments)
         for node in SERVERS:
             cluster.lab.write(node, "/etc/iscsi/initiatorname.iscsi", f"InitiatorName={_INITIATOR}:{node}\n")
             cluster.ok(node, "systemctl", "try-restart", "iscsid.service")

@@ -3,9 +3,10 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import combinations
 from typing import Final
 
-from faults.storage.disks import Replicated
+from faults.storage.disks import Iscsi, Replicated
 from faults.storage.recipes import Recipe
 from faults.storage.testbed import Testbed
 from harness.cluster import NODES
@@ -28,11 +29,30 @@ class Kind:
     effect_sec: float = _EFFECT_SEC
     """A write that begins earlier after the injection does not show that the service has survived."""
     leaves_current_copy: bool = True
-    """False for the fault that only a replicated disk can have."""
+    """False if the service cannot go on while the fault lasts."""
+    applies_to: Callable[[Recipe], bool] = lambda recipe: not recipe.waits_for_return
+    is_pause: bool = False
+    is_outage: bool = False
+    """Whether it is an outage of the whole network, which must reset no machine."""
 
-    def applies_to(self, recipe: Recipe) -> bool:
-        """Return whether the recipe can have this fault."""
-        return self.leaves_current_copy or isinstance(recipe.disk, Replicated)
+
+def _is_replicated(recipe: Recipe) -> bool:
+    return isinstance(recipe.disk, Replicated)
+
+
+def _can_hang_alone(recipe: Recipe) -> bool:
+    return not (recipe.waits_for_return or (isinstance(recipe.disk, Iscsi) and recipe.disk.has_reservations))
+
+
+def _pause(bed: Testbed, node: str) -> None:
+    """The kernel continues in the repair. Its clock counts the pause."""
+    bed.lasting.enter_context(bed.cluster.paused([node]))
+
+
+def _cut_all(bed: Testbed, _node: str) -> None:
+    """The members reach neither each other nor the array."""
+    for node, other in combinations(bed.cluster.lab.state.nodes, 2):
+        bed.cluster.lab.cut(node, other)
 
 
 def _partition(bed: Testbed, node: str) -> None:
@@ -78,13 +98,36 @@ def _cycle_all(bed: Testbed, _node: str) -> None:
 
 KINDS: Final = (
     Kind(name="move", inject=_move, effect_sec=0),
-    Kind(name="power", inject=lambda bed, node: bed.cluster.cut_power(node), effect_sec=0),
+    Kind(
+        name="power",
+        inject=lambda bed, node: bed.cluster.cut_power(node),
+        effect_sec=0,
+        applies_to=lambda _: True,
+    ),
     Kind(name="partition", inject=_partition),
     Kind(name="storage-network", inject=_cut_storage),
     Kind(name="both-networks", inject=_cut_both),
-    Kind(name="link-then-power", inject=_cut_storage_then_power, effect_sec=0, leaves_current_copy=False),
+    Kind(
+        name="link-then-power",
+        inject=_cut_storage_then_power,
+        effect_sec=0,
+        leaves_current_copy=False,
+        applies_to=_is_replicated,
+    ),
     Kind(name="vanished-disk", inject=lambda bed, node: bed.recipe.disk.remove(bed.cluster, node)),
-    Kind(name="hung-disk", inject=lambda bed, node: bed.recipe.disk.hang(bed.cluster, node)),
+    Kind(
+        name="hung-disk",
+        inject=lambda bed, node: bed.recipe.disk.hang(bed.cluster, node),
+        applies_to=_can_hang_alone,
+    ),
     Kind(name="reboot", inject=_reboot, effect_sec=0),
     Kind(name="power-all", inject=_cycle_all, effect_sec=0),
+    Kind(name="paused", inject=_pause, effect_sec=0, applies_to=lambda one: one.is_virtual, is_pause=True),
+    Kind(
+        name="whole-network",
+        inject=_cut_all,
+        leaves_current_copy=False,
+        applies_to=lambda one: one.is_virtual and not one.waits_for_return,
+        is_outage=True,
+    ),
 )

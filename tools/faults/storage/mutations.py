@@ -53,6 +53,13 @@ MUTATIONS: Final = (
         kinds="partition",
     ),
     Mutation(
+        name="real-proof",
+        file="src/synod/model/shared_storage.py",
+        lines={r"storage = storage_of\(row, node.name\) if .*": 'storage = ""'},
+        recipes="iscsi-lvm+unreserved",
+        kinds="paused",
+    ),
+    Mutation(
         name="drbd-handler",
         file="src/synod/ocf/drbd/main.py",
         # The monitor would make up for the handler within its interval.

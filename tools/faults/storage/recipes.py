@@ -3,7 +3,7 @@
 
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -28,7 +28,7 @@ class Recipe:
     """An example. Its README ends with the sections Start, Switch over and Stop."""
 
     name: str
-    """The directory in examples/."""
+    """The directory in examples/. A variant adds "+" and a word."""
     nodes: int
     """The size of the lab: the three members, and then the machines that have no faults."""
     daemons: Sequence[str]
@@ -47,6 +47,15 @@ class Recipe:
     """A script that fails if the stopped file system is damaged."""
     checker_nodes: Sequence[str] = ()
     """Where it runs; by default on the last server."""
+    is_virtual: bool = False
+    """Whether Synod knows that the nodes are virtual machines. Only those are paused."""
+    waits_for_return: bool = False
+    """Whether no other node may take the data of a silent node."""
+
+    @property
+    def example(self) -> str:
+        """The directory in examples/."""
+        return self.name.partition("+")[0]
 
 
 def _database(verb: str, url: str) -> Program:
@@ -72,7 +81,7 @@ _SCHEMA: Final = """CREATE DATABASE shop; CREATE TABLE shop.numbers (`key` text,
 GRANT ALL ON shop.* TO shop IDENTIFIED BY 'shop'"""
 _MIRROR: Final = Replicated("vg0", "r0", "r0")
 
-RECIPES: Final = (
+_PLAIN: Final = (
     Recipe(
         name="iscsi-lvm",
         nodes=4,
@@ -102,6 +111,7 @@ RECIPES: Final = (
         nodes=3,
         daemons=("lvm2-monitor", "mariadb"),
         disk=_MIRROR,
+        is_virtual=True,
         directory="/var/lib/mysql",
         prepare=("mariadb", "-e", _SCHEMA),
         writer=_database("write", _MARIADB),
@@ -114,6 +124,7 @@ RECIPES: Final = (
         nodes=3,
         daemons=("lvm2-monitor", "redis-server"),
         disk=_MIRROR,
+        is_virtual=True,
         directory="/var/lib/redis",
         prepare=("sh", "-ec", _SET_PASSWORD),
         writer=_database("write", _REDIS_ON_DRBD),
@@ -121,4 +132,14 @@ RECIPES: Final = (
         checker=_e2fsck(_MIRROR.device),
         checker_nodes=SERVERS,
     ),
+)
+RECIPES: Final = (
+    *_PLAIN,
+    replace(
+        _PLAIN[0],
+        name="iscsi-lvm+reserved",
+        disk=Iscsi("iqn.2001-04.com.example:redis", has_reservations=True),
+        is_virtual=True,
+    ),
+    replace(_PLAIN[0], name="iscsi-lvm+unreserved", is_virtual=True, waits_for_return=True),
 )

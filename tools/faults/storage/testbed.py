@@ -5,7 +5,7 @@ import contextlib
 import os
 import tempfile
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -40,10 +40,12 @@ class Testbed:
     writer: Writer
     answers: Path
     """The output of the recipe's contender."""
+    lasting: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
+    """The faults that the repair has to end."""
 
     def follow(self, section: str) -> None:
         """Run the commands of a section of the README."""
-        _follow(self.cluster, self.recipe.name, section)
+        _follow(self.cluster, self.recipe.example, section)
 
     def serves(self, *, after: float = 0, within: float = BACK_SEC) -> bool:
         """Wait for the acknowledgement of a write that begins ``after`` from now; return whether it came."""
@@ -93,8 +95,9 @@ def installed(recipe: Recipe, deb: Path, mutation: Mutation | None = None) -> It
         cluster = stack.enter_context(boot(f"disk{os.getpid()}", recipe.nodes, kernel=True, **options))
         cluster.wait_sec = BACK_SEC
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        writer = Writer(cluster, recipe.name, "numbers", directory / "writes")
+        writer = Writer(cluster, recipe.example, "numbers", directory / "writes")
         bed = Testbed(cluster, recipe, writer, directory / "answers")
+        stack.enter_context(bed.lasting)
         _install(bed, mutation)
         stack.enter_context(_running(cluster, recipe.writer, writer.output))
         writer.next_write()
@@ -105,7 +108,7 @@ def installed(recipe: Recipe, deb: Path, mutation: Mutation | None = None) -> It
 
 
 def _install(bed: Testbed, mutation: Mutation | None) -> None:
-    cluster, name = bed.cluster, bed.recipe.name
+    cluster, name = bed.cluster, bed.recipe.example
     files = (path for path in (EXAMPLES / name).rglob("*") if path.is_file())
     texts = {for_lab(f"{COPY}/{path.relative_to(EXAMPLES)}"): for_lab(path.read_text()) for path in files}
 
@@ -117,6 +120,8 @@ def _install(bed: Testbed, mutation: Mutation | None) -> None:
 
     at_once(copy, cluster.lab.state.nodes)
     bed.recipe.disk.provide(cluster)
+    if not bed.recipe.is_virtual:
+        cluster.pretend_physical()
     _follow(cluster, ".", "The cluster")
     bed.require(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
     for section in read_blocks(EXAMPLES / name / "README.md"):

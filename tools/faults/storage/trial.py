@@ -30,7 +30,8 @@ def play(bed: Testbed, kind: Kind, *, has_namespace: bool) -> Trial:
         recipe=bed.recipe.name,
         kind=kind.name,
         has_namespace=has_namespace,
-        leaves_current_copy=kind.leaves_current_copy,
+        leaves_current_copy=kind.leaves_current_copy and not bed.recipe.waits_for_return,
+        is_pause=kind.is_pause,
     )
     begin = clock()
     try:
@@ -63,12 +64,15 @@ def _prepare(bed: Testbed, *, has_namespace: bool) -> str:
 def _inject(bed: Testbed, kind: Kind, victim: str, trial: Trial) -> None:
     since = clock()
     kind.inject(bed, victim)
-    within = BACK_SEC if kind.leaves_current_copy else _STALE_SEC
+    within = BACK_SEC if trial.leaves_current_copy else _STALE_SEC
     trial.serves_during = bed.serves(after=kind.effect_sec, within=within)
+    if kind.is_outage:
+        trial.reset = [node for node in bed.cluster.members if not bed.cluster.lab.is_on(node)]
     if not trial.serves_during:
         return
     trial.pause_sec = longest_pause(bed.writer.writes(), since)
-    answers = dict(zip(SERVERS, at_once(bed.has_file_system, SERVERS), strict=True))
+    asked = [node for node in SERVERS if not (kind.is_pause and node == victim)]
+    answers = dict(zip(asked, at_once(bed.has_file_system, asked), strict=True))
     trial.mounted_on = [node for node, answer in answers.items() if answer]
     trial.silent = [node for node, answer in answers.items() if answer is None]
     trial.serves_during = bed.serves(after=_WRITE_SEC)
@@ -76,6 +80,9 @@ def _inject(bed: Testbed, kind: Kind, victim: str, trial: Trial) -> None:
 
 
 def _repair(bed: Testbed, victim: str, trial: Trial) -> None:
+    bed.lasting.close()
+    if trial.is_pause:  # its clock has counted the pause
+        bed.require(lambda: not bed.cluster.lab.is_on(victim), f"{victim} has reset itself")
     bed.cluster.lab.heal()
     bed.recipe.disk.restore(bed.cluster, victim)
     bed.cluster.power_on()

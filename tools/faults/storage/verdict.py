@@ -22,6 +22,9 @@ class Trial:
     """Whether a process in a private mount namespace was using the file system."""
     leaves_current_copy: bool = True
     """Whether a running node could reach all acknowledged data during the fault."""
+    is_pause: bool = False
+    reset: Sequence[str] = ()
+    """The machines that an outage of the whole network has reset."""
     serves_during: bool | None = None
     """Whether the service acknowledged writes again while the fault lasted."""
     serves_after: bool | None = None
@@ -65,6 +68,7 @@ class Trial:
             (len(self.mounted_on) > 1, f"mounted on {' and '.join(self.mounted_on)}"),
             (self.silent, f"{' and '.join(self.silent)} still ran after the takeover, and did not answer"),
             (self.left_on, f"still mounted on {' and '.join(self.left_on)} after a stop"),
+            (self.reset, f"the outage has reset {' and '.join(self.reset)}"),
             (self.lock_grants, "a second client got the lock"),
             (self.damage, f"damaged: {self.damage}"),
             (self.error, self.error),
@@ -90,6 +94,8 @@ def figures(trials: Sequence[Trial]) -> dict[str, int | None]:
     down = sum(trial.stayed_down for trial in trials)
     return {
         "trials": len(trials),
+        "paused_trials": sum(trial.is_pause for trial in trials),
+        "resets": sum(len(trial.reset) for trial in trials),
         "lost": lost if lost or all(trial.is_compared for trial in trials) else None,
         "stayed_down": down if down or all(trial.serves_after for trial in trials) else None,
         "waited_for_copy": sum(trial.waited_for_copy for trial in trials),

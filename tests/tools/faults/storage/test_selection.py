@@ -28,8 +28,8 @@ def test_by_default_each_fault_is_played_with_and_without_a_private_namespace() 
 
 
 def test_a_few_trials_are_spread_over_the_recipes_and_need_one_lab_each() -> None:
-    names = [step.recipe.name for step in schedule(RECIPES, KINDS, 5)]
-    assert names == ["iscsi-lvm", "iscsi-lvm", "nfs", "mariadb-drbd", "redis-drbd"]
+    names = [step.recipe.name for step in schedule(RECIPES[:3], KINDS, 5)]
+    assert names == ["iscsi-lvm", "iscsi-lvm", "nfs", "nfs", "mariadb-drbd"]
 
 
 def test_a_selection_without_a_trial_is_refused() -> None:
@@ -39,7 +39,7 @@ def test_a_selection_without_a_trial_is_refused() -> None:
 
 @pytest.mark.parametrize("recipe", RECIPES, ids=lambda recipe: recipe.name)
 def test_a_readme_has_the_sections_that_a_trial_repeats(recipe: Recipe) -> None:
-    sections = read_blocks(ROOT / "examples" / recipe.name / "README.md")
+    sections = read_blocks(ROOT / "examples" / recipe.example / "README.md")
     assert {"Start", "Switch over", "Stop"} <= set(sections)
 
 

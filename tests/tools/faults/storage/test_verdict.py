@@ -45,6 +45,7 @@ def test_the_pause_is_the_longest_one_after_the_fault() -> None:
         ({"mounted_on": ["node1", "node2"]}, "mounted on node1 and node2", "mounted_twice"),
         ({"silent": ["node1"]}, "node1 still ran", "failed"),
         ({"left_on": ["node2"]}, "still mounted on node2", "failed"),
+        ({"reset": ["node1"]}, "has reset node1", "resets"),
         ({"lock_grants": 3}, "got the lock", "locks_lost"),
         ({"damage": "status 4"}, "damaged: status 4", "damaged"),
         ({"damage": None}, "not checked", "failed"),
