@@ -183,9 +183,9 @@ GOLDEN: list[tuple[Command, str]] = [
                    disks=((B, "sbd"),)),
      "9710a1619091a162079192a162059192a162a3736264"),
     (ReportDisks(node=A, disks=(Disk(unit=DB, file_systems=((DB, "f"),), ids=("i",), sharer="s", refusal="r",
-                                     held=("h",), epoch=7, is_reserved=True, may_write=True),)),
-     "93ccaba16191dc0011aa64622e73657276696365a000a0a0a0a0c2c29192aa64622e73657276696365a16691a169a173a172"
-     "91a16807c3c3"),
+                                     held=("h",), epoch=7, is_reserved=True, may_write=True, storage="w"),)),
+     "93ccaba16191dc0012aa64622e73657276696365a000a0a0a0a0c2c29192aa64622e73657276696365a16691a169a173a172"
+     "91a16807c3c3a177"),
     (ReportData(node=A, found=(Data(unit=DB, local="l", is_certain=True, remote="r", shared="s"),)),
      "93ccc8a1619197aa64622e73657276696365a16cc3a172a173a0c2"),
     (NoteJobs(node=A, unit=DB, note=JobNote(timeout_usec=7, is_working=True, refusal="r", check_error="e")),

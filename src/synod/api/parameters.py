@@ -151,6 +151,8 @@ class SeenDisk(TypedDict):
     fault: Text
     is_hung: Flag
     has_just_failed: Flag
+    is_replica: NotRequired[Flag]
+    """Whether the device is DRBD or is stacked on it, so that no other node has the same disk."""
 
 
 class SeenStorage(TypedDict):

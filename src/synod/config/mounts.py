@@ -13,6 +13,7 @@ from synod.early.unit_names import unescape
 
 _TAGGED: Final = re.compile(r"(LABEL|UUID|PARTLABEL|PARTUUID)=\"?([\w#+.:=@-]+)\"?")
 """The tags of mount(8), with the characters that udev does not escape in its links."""
+_NO_STORAGE: Final = ("tmpfs", "ramfs", "overlay")
 _CREATE_NOTHING: Final = (
     "synod",
     "systemd-fsck",
@@ -35,6 +36,8 @@ class MountSettings:
     is_read_only: bool
     is_on_demand: bool
     """Whether the start pulls in a service that may create the device, or has its own timeout for it."""
+    writes_to: str
+    """The device or the server; empty if the mount is read-only, or has no storage of its own."""
 
 
 def mount_settings(unit: LoadedUnit, index: UnitIndex, host: Host) -> MountSettings | None:
@@ -53,7 +56,9 @@ def mount_settings(unit: LoadedUnit, index: UnitIndex, host: Host) -> MountSetti
         if name == unit.name or (name.endswith(".device") and _path_of(name) == what):
             pulled_in += [other for _, other in links]
     has_maker = any(name.endswith(".service") and not name.startswith(_CREATE_NOTHING) for name in pulled_in)
+    is_view = not {"ro", "bind", "rbind"}.isdisjoint(options) or unit.value(section, "Type") in _NO_STORAGE
     settings = MountSettings(
+        writes_to="" if is_view else what or "its file system",
         where=path if section == "Mount" else "",
         device=what if is_device and {"bind", "rbind"}.isdisjoint(options) else "",
         is_read_only="ro" in options,

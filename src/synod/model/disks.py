@@ -56,6 +56,8 @@ class Disk:
     """Whether the node has taken all disks with that key, and does not give them up."""
     may_write: bool = field(default=False, metadata={SINCE: 3})
     """Whether it has had them reserved under a grant, and has not seen the unit down since that grant."""
+    storage: str | None = field(default=None, metadata={SINCE: 3})
+    """What= of a mount that may write to the data of other nodes; "" if there is none, None if unknown."""
 
     @property
     def is_missing(self) -> bool:
@@ -65,7 +67,7 @@ class Disk:
     @property
     def is_blank(self) -> bool:
         """Whether there is nothing to record, as for a tmpfs or a healthy network file system."""
-        has_disks = self.ids or self.held or self.refusal or self.file_systems
+        has_disks = self.ids or self.held or self.refusal or self.file_systems or self.storage is not None
         return not (self.path or self.fault or self.is_unwatched or has_disks)
 
 

@@ -16,11 +16,14 @@ from synod.model.unit_state import may_have_disk
 
 def storage_of(row: Row, node: NodeName) -> str:
     """Name the shared storage that a unit's instance writes to, and that would not reject it; else ""."""
-    disk = row.disks.get(node)
-    is_replica = disk is not None and disk.name.startswith("drbd")
-    if shared_path(row) or not may_have_disk(row.unit) or is_reserved(row, node) or is_replica:
+    if shared_path(row) or is_reserved(row, node):
         return shared_path(row)
-    return disk.path if disk is not None and disk.path else "its file system"
+    disk = row.disks.get(node)
+    if disk is None or disk.storage is None:  # in doubt, a mount has data
+        return "" if not may_have_disk(row.unit) else disk.path if disk and disk.path else "its file system"
+    # Only a node that has the device sees that it is a replica.
+    is_replica = disk.is_missing and any(one.storage == "" for one in row.disks.values())
+    return "" if is_replica else disk.storage
 
 
 def may_write_late(row: Row, node: NodeRow, *, are_disks_fenced: bool = False) -> bool:

@@ -9,10 +9,11 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import QUERY_DEVICE, SWITCH_POWER
-from synod.engine.protocol.events import DevicesLoaded, FenceReported
+from synod.engine.protocol.events import DevicesLoaded, DiskSeen, DisksSeen, FenceReported
 from synod.engine.protocol.requests import ConfirmOff
 from synod.engine.status.cluster import list_bounds, list_units, status
 from synod.model.commands import SBD_DISK, NodeState
+from synod.model.disks import Disk
 from synod.model.locks import LockRequest
 from synod.model.snapshot import decode_state, encode_state
 from synod.sim.machine.agent import Agent
@@ -92,6 +93,18 @@ def test_a_guest_that_is_cut_off_returns_as_the_same_incarnation() -> None:
     world.network.heal_all()
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
     assert (state(world).nodes[B].boot, len(where(world, "web"))) == (boot, 1)
+
+
+@pytest.mark.parametrize(("storage", "does_move"), [("", True), ("server:/export", False)])
+def test_a_mount_or_a_part_waits_only_if_it_writes_to_storage(storage: str, *, does_move: bool) -> None:
+    world = guests()
+    own = DiskSeen(disk=Disk(unit=u(MOUNT), storage=storage))
+    part = DiskSeen(disk=Disk(unit=u("part.mount"), storage=storage), part_of=u("web"))
+    world["b"].agent.step(DisksSeen(disks=(own, part)))
+    world.run(SEC // 4)
+    world["b"].power_cut()
+    world.run(30 * SEC)
+    assert (others_have(world, MOUNT), others_have(world, "web")) == (does_move, does_move)
 
 
 def test_a_physical_machine_fails_over_by_its_lease() -> None:

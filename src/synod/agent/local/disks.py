@@ -122,6 +122,7 @@ class DiskService:
                 user=_text(one["user"]),
                 fault=_text(one["fault"]),
                 is_on_demand=self._mounts[unit].is_on_demand,
+                storage="" if one.get("is_replica") else _text(self._mounts[unit].writes_to),
             )
             seen = DiskSeen(
                 disk=disk,

@@ -25,6 +25,7 @@ from synod.early.disks import device as devices
 from synod.early.disks.device import Device, Openers
 from synod.early.disks.io_check import IoCheck
 from synod.early.disks.keeper import Keeper, device_of
+from synod.early.disks.storage import is_on_drbd
 from synod.early.mount_table import Mount, read_table, top_mount
 from synod.early.notify import notify
 from synod.early.paths import DISKS_SOCKET, GRANTS, MEMBER, root_directory
@@ -194,6 +195,7 @@ class Watcher:
             "fault": check.fault if check is not None else "",
             "is_hung": check is not None and check.is_hung,
             "has_just_failed": check is not None and check.has_just_failed,
+            "is_replica": device is not None and is_on_drbd(f"/sys/class/block/{device.name}"),
         }
         if check is not None:
             check.has_just_failed = False

@@ -58,7 +58,7 @@ class Storage:
         if "/" in self._at and mount.device == self._at["/"].device:
             return Kind.LOCAL
         guarded = (self._at[point] for point in self._guarded if point in self._at)
-        if any(_contains(one, mount) for one in guarded) or _is_on_drbd(f"/sys/dev/block/{mount.device}"):
+        if any(_contains(one, mount) for one in guarded) or is_on_drbd(f"/sys/dev/block/{mount.device}"):
             return Kind.CLUSTER
         if is_read_only(mount):
             return Kind.NONE
@@ -102,12 +102,12 @@ def _contains(outer: Mount, mount: Mount) -> bool:
     return mount.device == outer.device and is_below
 
 
-def _is_on_drbd(device: str) -> bool:
+def is_on_drbd(device: str) -> bool:
     """Whether a block device, given by its directory in sysfs, is DRBD or is stacked on it."""
     try:
         with open(f"{device}/dev", encoding="ascii") as file:
             if file.read().partition(":")[0] == _DRBD_MAJOR:
                 return True
-        return any(_is_on_drbd(f"{device}/slaves/{name}") for name in os.listdir(f"{device}/slaves"))
+        return any(is_on_drbd(f"{device}/slaves/{name}") for name in os.listdir(f"{device}/slaves"))
     except OSError:
         return False

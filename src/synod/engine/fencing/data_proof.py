@@ -26,7 +26,14 @@ def _devices(state: ClusterState, node: NodeName) -> set[str]:
 def exposed_on(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> list[NodeName]:
     """List those nodes whose lease would not free a unit, because of what it writes to."""
     exposed = (name for name in nodes if may_write_late(row, state.nodes[name]))
-    return [one for one in exposed if shared_path(row) or why_unreserved(state.rows, row, state.nodes, one)]
+    return [name for name in exposed if shared_path(row) or not _would_reserve(state, row, name)]
+
+
+def _would_reserve(state: ClusterState, row: Row, node: NodeName) -> bool:
+    """Whether nothing is known against a reservation. A missing device may yet appear with a provider."""
+    disk = row.disks.get(node)
+    has_disks = disk is not None and bool(disk.ids or disk.is_missing)
+    return has_disks and not why_unreserved(state.rows, row, state.nodes, node)
 
 
 def manual_takeover(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> str:

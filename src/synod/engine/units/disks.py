@@ -29,7 +29,7 @@ from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.reservations import LocalReservations, Verdict
 from synod.model import disk_rules
 from synod.model.commands import Desired
-from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
+from synod.model.disks import RESERVATION_LEVEL, TEXT_LENGTH_MAX, Disk, ReportDisks
 from synod.model.spec import Reaction
 from synod.model.unit_recovery import eligible_nodes
 from synod.model.unit_state import is_mount, may_have_disk
@@ -255,8 +255,16 @@ class LocalDisks:
             disk = Disk(unit=unit) if one is None else one.disk
             user = "" if disk.user and self._is_own_use(disk) else disk.user
             disk = replace(disk, user=user, fault=disk.fault or self._part_fault(unit)[:TEXT_LENGTH_MAX])
-            disk = self.reservations.completed(disk)
+            disk = replace(self.reservations.completed(disk), storage=self._storage(unit))
         return None if disk == logged or (disk.is_blank and logged.is_blank) else disk
+
+    def _storage(self, unit: UnitName) -> str | None:
+        """Return ``Disk.storage`` for a unit and its parts. A server counts before a disk."""
+        seen = (self._seen.get(unit), *self._parts.get(unit, ()))
+        found = [one.disk.storage for one in seen if one is not None and one.disk.storage is not None]
+        if not found or self._view.state.level < RESERVATION_LEVEL:
+            return None
+        return min(found, key=lambda text: (not text, text.startswith("/dev/")))
 
     def _part_fault(self, unit: UnitName) -> str:
         """Return the fault of a part, unless the unit is up without that part."""
