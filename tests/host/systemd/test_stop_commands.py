@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from synod.host.systemd.unitstate import may_kill, unit_state
+from synod.host.systemd.stop_commands import may_kill
+from synod.host.systemd.unitstate import unit_state
 
 PENDING, SUCCEEDED, FAILED, KILLED = (0, 0), (1, 0), (1, 1), (2, 9)
 """The code and the status of a command."""
@@ -13,6 +14,15 @@ PENDING, SUCCEEDED, FAILED, KILLED = (0, 0), (1, 0), (1, 1), (2, 9)
 
 def command(end: tuple[int, int], prefix: str = "") -> list[list[Any]]:
     return [["/bin/stop", ["/bin/stop"], prefix == "-", 0, 0, 0, 0, 0, *end]]
+
+
+def runs(line: str) -> dict[str, Any]:
+    words = line.split()
+    return {"ExecStart": [[words[0], words, False, 0, 0, 0, 0, 0, *KILLED]], "ExecMainCode": KILLED[0]}
+
+
+BROKER = runs("/usr/lib/rabbitmq/bin/rabbitmq-server") | {"ExecStop": command(KILLED)}
+CONTAINER = runs("/usr/bin/docker run --rm redis")
 
 
 @pytest.mark.parametrize(
@@ -31,6 +41,24 @@ def command(end: tuple[int, int], prefix: str = "") -> list[list[Any]]:
         ({"ExecStopPost": command(FAILED)}, True, True),
         ({"ExecStopPost": command(SUCCEEDED)}, True, False),
         ({"Id": "srv.mount"}, False, False),
+        (BROKER, True, False),
+        (BROKER | runs("/usr/bin/pg_ctlcluster --skip-systemctl-redirect 17-main start"), True, False),
+        (BROKER | runs("/usr/sbin/apachectl start"), True, False),
+        (BROKER | runs("/usr/bin/docker-registry serve /etc/docker/registry/config.yml"), True, False),
+        (BROKER | {"RemainAfterExit": True}, False, True),
+        (BROKER | {"ExecStartPre": command(SUCCEEDED)}, False, True),
+        (BROKER | {"ExecStopPost": command(FAILED)}, True, True),
+        (BROKER | runs("/usr/local/bin/attach-and-serve"), False, True),
+        (BROKER | runs("attach-and-serve"), False, True),
+        (BROKER | runs("/bin/sh -c vgchange"), False, True),
+        (BROKER | runs("/usr/bin/lxc-start -F -n web"), False, True),
+        (CONTAINER, False, True),
+        (CONTAINER | {"ExecMainCode": FAILED[0]}, False, False),
+        (CONTAINER | {"ExecStop": command(PENDING, "-")}, False, True),
+        (CONTAINER | {"ExecStop": command(SUCCEEDED)}, True, False),
+        (CONTAINER | {"ExecStopPost": command(SUCCEEDED)}, True, False),
+        (runs("/bin/sh -c 'cd /srv;podman start -a web'"), False, True),
+        (runs("/usr/local/bin/run-web") | {"Requires": ["docker.service"]}, False, True),
     ],
 )
 def test_stop_commands(properties: dict[str, Any], is_killed: bool, is_incomplete: bool) -> None:

@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.system, OLD_RELEASE]
 
 HOME = "node2"
 WATCHDOG = "synod-watchdog.service"
+AGENT_WATCHDOG_SEC = 10
 ANNOTATION = f"[X-Synod]\nPrefer={HOME}:100\n[Service]\nTimeoutStopSec=60\n"
 COPY = "Type=notify\nExecStart=/usr/local/bin/copy {name}"
 ONESHOT = "Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
@@ -23,6 +24,7 @@ UNITS = {
     "deaf": f"{COPY} 60\nRestart=always\nExecStopPost=/bin/touch /run/cleaned\n",
     "slow": f"{COPY} {3 * FAST_LEASE_SEC}\nExecStopPost=/bin/touch /var/lib/slow-has-stopped\n",
     "asked": f"{COPY} 60\nExecStop=-/bin/sleep 60\n",
+    "packaged": "ExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 60\n",
     "volume": f"{ONESHOT}ExecStop=/bin/true\n[Unit]\nBefore=deaf.service\n",
     "hanging": f"{ONESHOT}ExecStop=/bin/sleep 60\n",
     "failing": f"{ONESHOT}ExecStop=/bin/false\n",
@@ -97,6 +99,33 @@ def test_the_node_is_reset_without_the_agent_pid_1_or_room_in_run(booted: Cluste
     booted.ok(HOME, "kill", "-STOP", str(agent), watchdog)
     await_takeover(booted, "db", since)
     assert not booted.lab.is_on(HOME)
+    drop(booted, "db")
+
+
+def test_a_packaged_daemon_is_killed_although_its_stop_command_is_slow(booted: Cluster) -> None:
+    def runs_on(node: str) -> bool:
+        return booted.property(node, "packaged.service", "MainPID") != "0"
+
+    start(booted, "packaged")
+    with booted.isolated([HOME]):
+        booted.wait(lambda: runs_on("node1") or runs_on("node3"), "a takeover", timeout=FAST_LEASE_SEC + 10)
+        assert booted.lab.is_on(HOME)
+        assert not runs_on(HOME)
+    booted.settle()
+    drop(booted, "packaged")
+
+
+@pytest.mark.parametrize("options", [[], ["--now"]], ids=["running", "stopped"])
+def test_masking_the_agent_resets_nothing(booted: Cluster, options: list[str]) -> None:
+    start(booted, "db")
+    before = booted.invocation(HOME, "db.service")
+    booted.ok(HOME, "systemctl", "mask", *options, "synod.service")
+    booted.stays(
+        lambda: booted.lab.is_on(HOME), "the node stays up", AGENT_WATCHDOG_SEC + FAST_LEASE_SEC + 1
+    )
+    assert (booted.active("db.service"), booted.invocation(HOME, "db.service")) == ([HOME], before)
+    booted.ok(HOME, "sh", "-c", "systemctl unmask synod.service && systemctl start synod.service")
+    booted.settle()
     drop(booted, "db")
 
 

@@ -36,7 +36,8 @@ from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations, timeout
 from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
-from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, may_kill
+from synod.host.systemd.stop_commands import may_kill
+from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state
 from synod.host.systemd.watches import RETRY_SEC
 from synod.loop.tasks import spawn
 from synod.model.stop_origin import StopOrigin

@@ -15,10 +15,10 @@ from synod.base.ids import UnitName
 from synod.base.usec import Usec
 from synod.early.paths import TEARDOWN
 from synod.host.systemd.shim import plain
+from synod.host.systemd.stop_commands import CLD_EXITED, has_stopped, have_succeeded
 from synod.model.unit_state import DOWN_STATES
 
 UNIT_PATH_PREFIX: Final = "/org/freedesktop/systemd1/unit/"
-CLD_EXITED: Final = 1
 _NOT_EXECUTED: Final = (200, 203, 216, 217, 226, 243)
 """The exit statuses for a missing directory, program, group, user, path or credential (systemd.exec(5))."""
 
@@ -96,7 +96,7 @@ class UnitState:
     status_text: str = ""
     """The last STATUS= of a failed service; see sd_notify(3)."""
     is_stop_incomplete: bool = False
-    """Whether the unit has failed, and a stop command that must succeed has not; see may_kill()."""
+    """Whether the unit has failed, and something of it may be left; see stop_commands.py."""
     has_failed_teardown: bool = False
     """Whether the unit is a failed oneshot, and PID 1 shows that its stop has failed or was skipped."""
     has_run_nothing: bool = False
@@ -186,8 +186,7 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
         restarts=get("NRestarts", 0),
         state_change_usec=Usec(get("StateChangeTimestamp", 0)),
         status_text=get("StatusText", "") if is_failed else "",
-        is_stop_incomplete=is_failed
-        and not (_has_stopped(properties) and _have_succeeded(get("ExecStopPost", ()))),
+        is_stop_incomplete=is_failed and not has_stopped(properties),
         has_failed_teardown=is_failed and get("Type", "") == "oneshot" and _has_failed_teardown(get),
         has_run_nothing=is_failed and _has_run_nothing([*get("ExecStartPre", ()), *get("ExecStart", ())]),
         keeps_record=any(path == TEARDOWN for path, *_ in get("ExecStopPost", ())),
@@ -206,12 +205,12 @@ def _last_run(get: Callable[[str, Any], Any]) -> LastRun:
     # The change from failed to inactive updates only the time of the last change.
     is_clean = (get("ActiveState", ""), get("Result", ""), changed) == ("inactive", "success", end)
     # After a failed start PID 1 skips ExecStop=. A daemon-reload erases all exit statuses.
-    is_undone = not _have_succeeded(_ended(starts)) and (posts or not get("RemainAfterExit", False))
-    has_stopped = is_clean or _have_succeeded([*(() if is_undone else stops), *posts])
+    is_undone = not have_succeeded(_ended(starts)) and (posts or not get("RemainAfterExit", False))
+    is_stopped = is_clean or have_succeeded([*(() if is_undone else stops), *posts])
     is_needless = get("Type", "") != "oneshot" or _has_run_nothing(starts)
     return LastRun(
         end_usec=end,
-        is_torn_down=is_needless or (has_stopped and _have_succeeded(_ended([*stops, *posts]))),
+        is_torn_down=is_needless or (is_stopped and have_succeeded(_ended([*stops, *posts]))),
         has_started=0 < begin <= max(active, exited) and not _has_run_nothing(starts),
         is_batch=get("Type", "") == "oneshot" and not get("RemainAfterExit", False),
     )
@@ -228,7 +227,7 @@ def _has_failed_teardown(get: Callable[[str, Any], Any]) -> bool:
     was_active = 0 < get("InactiveExitTimestampMonotonic", 0) <= get("ActiveEnterTimestampMonotonic", 0)
     # Nothing undoes a failed start then, because synod-teardown is an ExecStopPost= too.
     is_skipped = get("RemainAfterExit", False) and not get("ExecStopPost", ())
-    return bool(commands) and (was_active or is_skipped or not _have_succeeded(_ended(commands)))
+    return bool(commands) and (was_active or is_skipped or not have_succeeded(_ended(commands)))
 
 
 def _has_run_nothing(commands: Sequence[Sequence[Any]]) -> bool:
@@ -236,32 +235,6 @@ def _has_run_nothing(commands: Sequence[Sequence[Any]]) -> bool:
         return False
     _, _, may_fail, *_, code, status = commands[0]
     return not may_fail and code == CLD_EXITED and status in _NOT_EXECUTED
-
-
-def may_kill(properties: Mapping[str, Any]) -> bool:
-    """Whether a unit is a service of which only processes are left to end (docs/safety.md, 3.7).
-
-    PID 1 runs ExecStopPost= after a kill too, so those commands matter only while they run.
-    """
-    is_service = plain(properties["Id"]).endswith(".service")
-    return is_service and plain(properties["SubState"]) != "stop-post" and _has_stopped(properties)
-
-
-def _has_stopped(properties: Mapping[str, Any]) -> bool:
-    """Whether the ExecStop= commands that must succeed have done so.
-
-    In a service with a main process, a command with the prefix "-" is only a request to that process.
-    """
-    kind, remains, commands = (plain(properties.get(key)) for key in ("Type", "RemainAfterExit", "ExecStop"))
-    has_state = kind == "oneshot" or remains
-    return _have_succeeded([command for command in commands or () if has_state or not command[2]])
-
-
-def _have_succeeded(commands: Sequence[Sequence[Any]]) -> bool:
-    """Whether each command has exited since the unit's last start, with status 0 or the prefix "-"."""
-    return all(
-        code == CLD_EXITED and (status == 0 or may_fail) for _, _, may_fail, *_, code, status in commands
-    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

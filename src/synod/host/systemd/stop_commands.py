@@ -1,0 +1,92 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Decides from a service's D-Bus properties whether a kill ends all of it (docs/safety.md, 3.7).
+
+Source: org.freedesktop.systemd1(5), "Service Unit Objects"; systemd.service(5).
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from synod.host.systemd.shim import plain
+
+CLD_EXITED: Final = 1
+
+_CLIENT: Final = re.compile(
+    r"(?<![^\s/;&|('\"])((docker|podman)(-compose)?|nerdctl|ctr|lxc(-start)?|incus|virsh)(?![^\s;&|)'\"])"
+)
+"""The programs that run a container or a guest outside of their own control group."""
+_ENGINES: Final = ("docker.service", "docker.socket", "containerd.service")
+_PACKAGED: Final = re.compile(r"(/usr)?/(s?bin|lib|lib64|libexec|share)/.*")
+"""Where distributions install programs."""
+_LAUNCHER: Final = re.compile(
+    r"(ba|da|z|k)?sh|env|flock|nice|ionice|chrt|su|sudo|runuser|ssh|systemd-run|(perl|python)[\d.]*"
+)
+"""Packaged programs that run what the administrator has written."""
+
+Commands = Sequence[Sequence[Any]]
+
+
+def may_kill(properties: Mapping[str, Any]) -> bool:
+    """Whether a unit is a service of which only processes are left to end.
+
+    PID 1 runs ExecStopPost= after a kill too, so those commands matter only while they run.
+    """
+    is_service = plain(properties["Id"]).endswith(".service")
+    is_over = have_succeeded(_required_stops(properties)) and not _only_client_ends_it(properties)
+    return is_service and plain(properties["SubState"]) != "stop-post" and is_over
+
+
+def has_stopped(properties: Mapping[str, Any]) -> bool:
+    """Whether nothing of a failed unit can be left outside of its control group."""
+    if _only_client_ends_it(properties):
+        return plain(properties.get("ExecMainCode", 0)) in (0, CLD_EXITED)
+    return have_succeeded([*_required_stops(properties), *_commands(properties, "ExecStopPost")])
+
+
+def have_succeeded(commands: Commands) -> bool:
+    """Whether each command has exited since the unit's last start, with status 0 or the prefix "-"."""
+    return all(
+        code == CLD_EXITED and (status == 0 or may_fail) for _, _, may_fail, *_, code, status in commands
+    )
+
+
+def _commands(properties: Mapping[str, Any], key: str) -> Commands:
+    found: Commands = plain(properties[key]) if key in properties else ()
+    return found
+
+
+def _required_stops(properties: Mapping[str, Any]) -> Commands:
+    """List the ExecStop= commands that may do more than ask the main process to exit."""
+    commands = _commands(properties, "ExecStop")
+    if not commands or _has_state(properties):
+        return commands
+    if _runs_container(properties):
+        has_other_end = bool(_commands(properties, "ExecStopPost"))
+        return [command for command in commands if not (has_other_end and command[2])]
+    return () if _starts_only_a_daemon(properties) else [command for command in commands if not command[2]]
+
+
+def _has_state(properties: Mapping[str, Any]) -> bool:
+    return plain(properties.get("Type")) == "oneshot" or bool(plain(properties.get("RemainAfterExit")))
+
+
+def _starts_only_a_daemon(properties: Mapping[str, Any]) -> bool:
+    """Whether the start is a single packaged program, so that ExecStop= has no other command to undo."""
+    starts = [one for key in ("Pre", "", "Post") for one in _commands(properties, f"ExecStart{key}")]
+    if len(starts) != 1:
+        return False
+    path = starts[0][0]
+    return bool(_PACKAGED.fullmatch(path)) and not _LAUNCHER.fullmatch(path.rpartition("/")[2])
+
+
+def _runs_container(properties: Mapping[str, Any]) -> bool:
+    needed = (name for key in ("Requires", "BindsTo") for name in plain(properties.get(key)) or ())
+    lines = (" ".join(one[1]) for key in ("ExecStart", "ExecStop") for one in _commands(properties, key))
+    return any(name in _ENGINES for name in needed) or any(map(_CLIENT.search, lines))
+
+
+def _only_client_ends_it(properties: Mapping[str, Any]) -> bool:
+    """Whether a container has no stop command. It outlives its client, unless that exits by itself."""
+    has_command = _commands(properties, "ExecStop") or _commands(properties, "ExecStopPost")
+    return not has_command and not _has_state(properties) and _runs_container(properties)
