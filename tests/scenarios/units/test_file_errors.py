@@ -10,6 +10,7 @@ from synod.engine.status.units import describe_unit
 from synod.model.alarms import ALARM_LENGTH_MAX
 from tests.scenarios.helpers import (
     SEC,
+    WEB,
     becomes,
     cluster,
     gate_text,
@@ -22,6 +23,7 @@ from tests.scenarios.helpers import (
     u,
     where,
 )
+from tests.scenarios.units.test_adoption import start_plain
 
 ERROR = "/etc/systemd/system/db.service:3: db.service: error: KillMode=process [kill-mode]"
 
@@ -165,3 +167,18 @@ def test_an_error_on_all_nodes_stops_nothing(kind: str, dependency: str, *, is_r
         machine.kill_agent()
         world.run(10 * SEC)
     assert runs() == before
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_unit_that_ran_before_its_faulty_annotation_serves_its_dependents(kind: str) -> None:
+    world = cluster()
+    start_plain(world, "b")
+    for machine in world.machines.values():
+        machine.files.errors = {u("db"): ERROR}
+        machine.reload({u("db"): spec("db", **KINDS[kind]), WEB.unit: WEB})
+    world.run(3 * SEC)
+    assert systemctl(world, "a", "start", "web").status == 0
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("b", 1)
+    world["b"].services.crash(u("db"))
+    world.run(10 * SEC)
+    assert where(world, "db") == ""

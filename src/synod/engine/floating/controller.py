@@ -227,6 +227,8 @@ class FloatingUnits:
         if group.newest is not None and unit in group.newest.units:
             return unit not in group.newest.stopped
         view, row = self._view, self._view.row(unit)
+        if row.desired is None and unit in view.errors:  # it ran before its annotation, and could not return
+            return self._members.is_alive(unit)
         # The log also keeps a unit down after a provider's failure or move, until it hears of its return.
         is_held = any(view.row(cause).desired is Desired.STOPPED for cause in row.stopped_with)
         return row.desired is Desired.STARTED and not (is_held and view.stopped_with(unit) is not None)

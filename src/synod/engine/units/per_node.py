@@ -163,7 +163,8 @@ class PerNodeController:
         if self._view.may_act_on(unit) and not seen.is_unclear:
             self._update_stopped_by(unit, seen)
             self._recover(unit, handled)
-            may_start = is_open and unit not in self._suspended and self._start_check.may_start(unit)
+            is_held = unit in self._suspended or unit in self._view.errors  # a restart would leave it down
+            may_start = is_open and not is_held and self._start_check.may_start(unit)
             if is_stopped and not must_stop and seen.is_up and not self._view.jobs.is_own_stop(unit):
                 self._started_by_hand[unit] = row.revision
             is_intended = is_lacking or (is_stopped and self._started_by_hand.get(unit) != row.revision)
