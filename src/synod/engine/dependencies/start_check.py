@@ -182,7 +182,9 @@ class StartCheck:
             return False
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
-        has_bad_files = unit in self._view.errors or self._view.has_outdated_files
+        # An instance that ran before its annotation needs an open gate to get its hold, and count as up.
+        has_error = unit in self._view.errors and not self._view.observed(unit).is_up
+        has_bad_files = has_error or self._view.has_outdated_files
         awaits_storage = unit in self._awaiting_disk or unit in self._awaiting_data
         if not is_running and (has_bad_files or awaits_storage or self._is_apart(spec)):
             return False
