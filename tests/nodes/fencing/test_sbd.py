@@ -26,7 +26,8 @@ def test_a_reboot_that_may_leave_units_running_ends_in_a_reset(bed: Bed) -> None
     (_, idle), pair = bed.roles(), bed.pair
     hook = "/usr/lib/systemd/system-shutdown/slow"
     pair.ok(idle, "install", "-D", "/dev/stdin", hook, stdin="#!/bin/sh\nsleep 60\n")
-    pair.ok(idle, "systemctl", "stop", "synod.service")
+    # The agent cannot remove a directory, so the record stays as after a failed stop.
+    pair.ok(idle, "sh", "-ec", "cd /run/synod; rm may-run-units; mkdir may-run-units")
     pair.run(idle, "systemctl", "reboot", "--no-block")
     pair.wait(lambda: not pair.lab.is_on(idle), f"{idle} is reset")
     console = (pair.lab.machine(idle).disk / "console.log").read_text(errors="replace")

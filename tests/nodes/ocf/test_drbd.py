@@ -158,14 +158,19 @@ def test_a_node_without_the_handlers_is_not_promoted_and_a_primary_stays(module_
     assert cluster.run("node3", "synodctl", "move", "--wait", ROLE).returncode != 0
     assert (primaries(cluster), cluster.invocation("node1", ROLE)) == (["node1"], invocation)
 
-    # The files alone do not change the kernel's policy.
-    for node in PAIR:
-        cluster.lab.write(node, FILE, CONFIGURATION % LINES)
     cluster.ok("node3", "synodctl", "stop", "--wait", ROLE)
+    ready = ("synodctl", "get-attribute", "node1", "ready-disk")
+    cluster.wait(lambda: cluster.ok("node3", *ready) != "yes", "the next monitor has run", WAIT_SEC, poll=1)
     cluster.ok("node3", "synodctl", "start", ROLE)
     wait_no_node(cluster, "node1: [^;]*the handlers")
+
+    # The promotion checks again, because the report may be old. The file alone does not change the kernel.
+    cluster.lab.write("node1", FILE, CONFIGURATION % LINES)
+    promote = ("env", "OCF_RESKEY_drbd_resource=r0", "/usr/lib/synod/synod-drbd", "promote", "true")
+    assert "is not promoted" in cluster.run("node1", *promote).stderr
     sh(cluster, "node1", "drbdadm adjust r0")
     wait_primary(cluster, "node1")
+    cluster.lab.write("node2", FILE, CONFIGURATION % LINES)
     sh(cluster, "node2", "drbdadm adjust r0")
     cluster.wait(lambda: "lacks the settings" not in str(cluster.status()["warnings"]), "no warning", poll=1)
 
