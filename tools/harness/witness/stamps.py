@@ -11,7 +11,8 @@ from pathlib import Path
 from synod.lab.cluster import Lab
 from synod.lab.machine import disk
 
-STAMPS = "/var/lib/copies"
+STAMPS = "/var/log/copies"
+"""Not below /var/lib, where the stamps would bind their unit to its node."""
 _ON_HOST = "/var/log/journal/copies"
 """Of a node with its own kernel, the host sees only the journal's directory."""
 PERIOD_SEC = 0.02
