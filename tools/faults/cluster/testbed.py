@@ -12,7 +12,7 @@ from typing import ClassVar, Final
 from bench.failover.ours import Ours
 from bench.failover.system import APP, DB
 from harness.cluster import NODES
-from harness.witness.stamps import Copy, copies, install
+from harness.witness.stamps import STAMPS, Copy, copies, install
 
 PAIR: Final = (DB, APP)
 _FRESH_SEC: Final = 0.2
@@ -31,7 +31,7 @@ Restart=always
 RestartSec=100ms
 """
 _SECTIONS: Final = {DB: "Instances=1", APP: f"Requires={DB}\nAfter={DB}\nColocateWith={DB}"}
-_CLEAR: Final = 'for file in /var/lib/copies/*; do [ ! -e "$file" ] || : >"$file"; done'
+_CLEAR: Final = f'for file in {STAMPS}/*; do [ ! -e "$file" ] || : >"$file"; done'
 _READY_SEC: Final = 30.0
 
 
