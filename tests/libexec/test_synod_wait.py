@@ -317,7 +317,7 @@ def test_deadlines_are_below_those_of_the_units(wait):
     for verb, unit in (
         ("release", "synod-hold@.service"),
         ("drain", "synod-shutdown.service"),
-        ("unmanaged", "../packaging/tree/usr/lib/systemd/system/synod.service.d/00-stop.conf"),
+        ("unmanaged", "synod.service"),
     ):
         line = next(
             line for line in (units / unit).read_text().splitlines() if line.startswith("TimeoutStopSec=")

@@ -27,6 +27,7 @@ from synod.agent.local.health import HealthChecks
 from synod.agent.local.installer import Installer
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.manager_monitor import ManagerMonitor
+from synod.agent.local.mask import DEPARTURE_SEC, is_masked
 from synod.agent.local.port import Port
 from synod.agent.local.reserves import Reserves
 from synod.agent.local.startup import Startup
@@ -68,7 +69,7 @@ from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED
 from synod.engine.fencing.lease import PING_USEC
 from synod.engine.protocol.events import BootOver, Event, PersistFailed, ShutdownBegun
-from synod.engine.protocol.requests import InitRequest, KeepToken
+from synod.engine.protocol.requests import InitRequest, KeepToken, StopAgent
 from synod.engine.status import pairs
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
@@ -149,6 +150,7 @@ class Daemon:
         self._moved: asyncio.Queue[Membership] = asyncio.Queue()
         self._has_begun = asyncio.Event()
         self._has_write_failed = asyncio.Event()
+        self._is_signalled = False
 
     @property
     def clients(self) -> dict[int, Client]:
@@ -200,6 +202,25 @@ class Daemon:
             await self.begun()
             tasks.create_task(self._unit_monitor.keep_read(), name="annotations")
             tasks.create_task(self._reserves.keep_filled(), name="reserves")
+
+    def end(self) -> None:
+        """Let until_ended() return, as for SIGTERM."""
+        self._is_signalled = True
+        self._unit_monitor.reloaded.set()
+
+    async def until_ended(self) -> None:
+        """Wait for end() or for a mask. With a mask, do the work of ExecStop=, which PID 1 has forgotten."""
+        reloaded = self._unit_monitor.reloaded
+        while await reloaded.wait():
+            reloaded.clear()
+            if await is_masked(self._paths, self.jobs):
+                if self.member is not None:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(DEPARTURE_SEC):
+                            await self.member.ask(StopAgent(is_final=True))
+                return
+            if self._is_signalled:
+                return
 
     async def _keep_trying(self) -> None:
         """Begin to work. While that fails, stay in degraded mode and retry (docs/safety.md, 4.11)."""

@@ -22,7 +22,7 @@ from synod.base.messages import MessageId
 from synod.host.journal import Journal, JournalHandler, Priority
 from synod.host.notify import Notifier
 from synod.host.paths import Paths
-from synod.loop.tasks import reported
+from synod.loop.tasks import reported, spawn
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _SWITCH_SEC = 0.0005
@@ -60,7 +60,9 @@ async def _run(paths: Paths, startup: Startup, journal: Journal) -> None:
         daemon = Daemon(paths, startup, journal, Notifier())
         serving = asyncio.ensure_future(daemon.run())
         for number in _SIGNALS:
-            loop.add_signal_handler(number, serving.cancel)
+            loop.add_signal_handler(number, daemon.end)
+        ending = spawn(daemon.until_ended())
+        ending.add_done_callback(lambda _: serving.cancel())
         loop.add_signal_handler(signal.SIGHUP, daemon.reload)
         try:
             await serving

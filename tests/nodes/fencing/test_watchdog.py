@@ -9,7 +9,7 @@ import pytest
 
 from harness.cluster import FAST_LEASE_SEC, NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
-from tests.nodes.labs import OLD_RELEASE
+from tests.nodes.labs import OLD_RELEASE, RELEASES, needs
 
 pytestmark = [pytest.mark.system, OLD_RELEASE]
 
@@ -115,6 +115,7 @@ def test_a_packaged_daemon_is_killed_although_its_stop_command_is_slow(booted: C
     drop(booted, "packaged")
 
 
+@needs(releases=RELEASES)
 @pytest.mark.parametrize("options", [[], ["--now"]], ids=["running", "stopped"])
 def test_masking_the_agent_resets_nothing(booted: Cluster, options: list[str]) -> None:
     start(booted, "db")

@@ -153,6 +153,8 @@ class UnitMonitor:
         """``UnitTree.digest`` at the last SpecsLoaded, and at the last ``synodctl verify``."""
         self._newest_tree = self._reader.tree
         self._reloads, self._reloads_read = 1, 0
+        self.reloaded: Final = asyncio.Event()
+        """Is set after each daemon-reload, and cleared by its single waiter."""
         """How often the files may have changed, and how many of those times the engine has been told of."""
         self._must_start_afresh = False
         self._is_about_to_watch = False
@@ -209,6 +211,7 @@ class UnitMonitor:
         self._note_reload()
 
     def _note_reload(self) -> None:
+        self.reloaded.set()
         self._reloads += 1
         self._reread.set()
 
