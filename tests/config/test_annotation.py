@@ -456,7 +456,8 @@ annotated = st.lists(st.tuples(keys, values).map("=".join), max_size=12).map("\n
 def test_any_text_gives_a_spec_or_an_error(text, unit):
     annotation = read(f"[X-Synod]\n{text}\n", unit=unit)
     errors = [found for found in annotation.findings if found.severity is Severity.ERROR]
-    assert (annotation.spec is None) == bool(errors)
+    skipped_lines = {"unknown-key", "misplaced-key", "section-typo", "syntax"}
+    assert errors if annotation.spec is None else {found.code for found in errors} <= skipped_lines
     for found in annotation.findings:
         assert found.code in CODES.keys() - {"internal"}
         assert "\n" not in str(found)

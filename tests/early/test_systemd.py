@@ -59,7 +59,7 @@ NOISE = (
 
 
 class RandomTree:
-    """Unit files below a root. ``units`` are to be loaded; the files in ``annotating`` have [X-Synod]."""
+    """Unit files below a root. ``units`` are to be loaded; the files in ``annotating`` are meant to annotate."""
 
     def __init__(self, root: Path, random: Random) -> None:
         self.root, self.random = root, random
@@ -121,8 +121,8 @@ class RandomTree:
             lines += [f"{random.choice(BLANKS)}[{section}] ", random.choice(NOISE), assignment, ""]
         if random.random() < 0.15:
             lines.append("[X-Synod]")
-            if path.parent.name != "service.d":
-                self.annotating.add(str(path))
+        if {"[X-Synod]", NOISE[-1]} & set(lines) and path.parent.name != "service.d":
+            self.annotating.add(str(path))
         text = "\n".join(lines) + random.choice(["", "\n", " \\"])
         path.write_bytes(text.replace("\n", random.choice(["\n", "\n", "\r\n", "\r", "\0"])).encode())
 

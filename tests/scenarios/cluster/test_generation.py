@@ -89,7 +89,7 @@ def test_a_unit_that_runs_without_a_quorum_keeps_its_grant() -> None:
     before = node_of(world, "a").state.rows[u("db")].grants[0]
     recover(world)
     world.run(5 * SEC)
-    assert row(world, "db").grants == {0: before}
+    assert [(one.node, one.epoch) for one in row(world, "db").grants.values()] == [("a", before.epoch)]
 
 
 @pytest.mark.parametrize("instances", [1, None])

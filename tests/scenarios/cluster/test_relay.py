@@ -9,7 +9,19 @@ from synod.engine.protocol.effects import Effect
 from synod.engine.protocol.events import Event, Received
 from synod.engine.protocol.messages import Relay
 from synod.sim.machine.machine import Machine
-from tests.scenarios.helpers import SEC, Order, becomes, behave, cluster, node_of, on, systemctl, u, where
+from tests.scenarios.helpers import (
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    leased_on,
+    node_of,
+    on,
+    systemctl,
+    u,
+    where,
+)
 
 A, B, C = map(NodeName, "abc")
 CUTS = {"a to b": [(A, B)], "b to a": [(B, A)], "both ways": [(A, B), (B, A)]}
@@ -18,7 +30,7 @@ cuts = pytest.mark.parametrize("cut", CUTS.values(), ids=CUTS)
 
 def apart(*cut: tuple[NodeName, NodeName], web: str = "requires") -> CheckedWorld:
     """Return a cluster with db on a and web on b, which have no stream to each other."""
-    world = cluster(on("db", "a"), on("web", "b", **{web: "db", "after": "db"}))
+    world = cluster(leased_on("db", "a"), on("web", "b", **{web: "db", "after": "db"}))
     world.run(3 * SEC)
     assert systemctl(world, "c", "start", "web").status == 0
     for source, target in cut or CUTS["both ways"]:

@@ -20,6 +20,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    leased_on,
     node_of,
     on,
     row,
@@ -275,7 +276,7 @@ def test_a_start_redirected_just_before_its_grant_does_not_count_as_completed(la
 
 
 def test_a_start_that_has_waited_for_its_gate_and_comes_to_nothing_is_not_made_again() -> None:
-    world = cluster(on("db", "a"), on("other", "a"))
+    world = cluster(on("db", "a"), leased_on("other", "a"))
     systemctl(world, "a", "start", "other")
     behave(world, "db", is_skipped=True, is_brief=True)
     systemctl(world, "a", "start", "db")

@@ -22,8 +22,8 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    leased_on,
     node_of,
-    on,
     said,
     state,
     state_of,
@@ -36,7 +36,7 @@ from tests.scenarios.helpers import (
 
 
 def running(holder: str = "b") -> CheckedWorld:
-    world = cluster(on("db", holder))
+    world = cluster(leased_on("db", holder))
     world.run(3 * SEC)
     assert systemctl(world, "c", "start", "db").status == 0
     return world

@@ -15,6 +15,7 @@ from tests.scenarios.helpers import (
     behave,
     cluster,
     demand_devices,
+    leased_on,
     on,
     row,
     spec,
@@ -132,11 +133,11 @@ def test_no_watchdog_is_promised_for_it_before_the_watchdog_is_armed_for_the_lea
     other.devices[home.name] = "works"
     report_devices(other)
     for machine in world.machines.values():
-        machine.reload({u("db"): on("db", home.name)})
+        machine.reload({u("db"): leased_on("db", home.name)})
     world.run(3 * SEC)
     systemctl(world, leader.name, "start", "db")
     assert not nodes[home.name].has_watchdog
-    home.reload({u("db"): on("db", home.name, instances=None)})
+    home.reload({u("db"): leased_on("db", home.name, instances=None)})
     world.run(SEC)
     home.set_watchdog_running(is_running=False)
     other.devices.clear()

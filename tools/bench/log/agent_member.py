@@ -90,6 +90,7 @@ class Agent:
             gossip=None,
             site_links=None,
             order_disks=None,
+            watch_data=None,
             power_off=None,
             left=None,
             log_closed=None,
