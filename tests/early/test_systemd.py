@@ -59,7 +59,7 @@ NOISE = (
 
 
 class RandomTree:
-    """Unit files below a root. ``units`` are to be loaded; the files in ``annotating`` are meant to annotate."""
+    """Unit files below a root. ``units`` are to be loaded; those in ``annotating`` are meant for Synod."""
 
     def __init__(self, root: Path, random: Random) -> None:
         self.root, self.random = root, random
@@ -124,7 +124,9 @@ class RandomTree:
         if {"[X-Synod]", NOISE[-1]} & set(lines) and path.parent.name != "service.d":
             self.annotating.add(str(path))
         text = "\n".join(lines) + random.choice(["", "\n", " \\"])
-        path.write_bytes(text.replace("\n", random.choice(["\n", "\n", "\r\n", "\r", "\0"])).encode())
+        # With NUL bytes, a comment that names the section could be a header in UTF-16.
+        ends = ["\n", "\n", "\r\n", "\r", *([] if "# [X-Synod]" in lines else ["\0"])]
+        path.write_bytes(text.replace("\n", random.choice(ends)).encode())
 
 
 def loaded_by_systemd(root: Path, units: list[str]) -> dict[str, dict[str, list[str]]]:
