@@ -417,7 +417,9 @@ class Daemon:
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
-        if not is_booting:
+        if (
+            self._unit_monitor.manager.has_seen_boot_end
+        ):  # perhaps just now, when there was no engine to tell
             self.feed(BootOver())
         if self._unit_monitor.is_stopping:
             self.feed(ShutdownBegun())

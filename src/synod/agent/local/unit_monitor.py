@@ -153,9 +153,9 @@ class UnitMonitor:
         """``UnitTree.digest`` at the last SpecsLoaded, and at the last ``synodctl verify``."""
         self._newest_tree = self._reader.tree
         self._reloads, self._reloads_read = 1, 0
+        """How often the files may have changed, and how many of those times the engine has been told of."""
         self.reloaded: Final = asyncio.Event()
         """Is set after each daemon-reload, and cleared by its single waiter."""
-        """How often the files may have changed, and how many of those times the engine has been told of."""
         self._must_start_afresh = False
         self._is_about_to_watch = False
         """Whether annotations are being read. The set of watched units is updated afterwards."""

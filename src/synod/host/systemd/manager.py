@@ -319,6 +319,11 @@ class Manager:
         state = await self.unit_state(target)
         return state.active_state in ("active", "activating") or state.job_type == "start"
 
+    @property
+    def has_seen_boot_end(self) -> bool:
+        """Whether boot_is_over() has been true."""
+        return self._is_boot_over
+
     async def boot_is_over(self) -> bool:
         """Return whether the boot transaction has finished. Once true, the result stays true.
 
