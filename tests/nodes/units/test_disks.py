@@ -76,6 +76,7 @@ def refusal(cluster: Cluster) -> str:
 
 @pytest.fixture(scope="module")
 def formed(module_lab: Cluster) -> Cluster:
+    module_lab.pretend_physical()
     join_all(module_lab, is_fast=False)
     for node in PAIR:
         sh(module_lab, node, f"dmsetup create data --table '0 {SECTORS} linear {SHARED_DISKS[0]} 0'")
@@ -179,6 +180,7 @@ FS_ERROR = f"echo test >/sys/fs/ext4/$(basename $(readlink -f {DEVICE}))/trigger
 def test_a_failed_check_moves_the_group(lab: Cluster, kind: str, fault: str, text: str) -> None:
     if kind == "xfs":
         sh(lab, "node1", f"mkfs.xfs -qf {DEVICE}")
+        lab.ok("node3", "synodctl", "reset-failed", MOUNT)
     start(lab)
     sh(lab, "node1", fault)
     wait_for(lab, "node2")
@@ -298,6 +300,7 @@ def test_a_vanished_device_moves_the_group_and_is_named(lab: Cluster, device: st
 def test_a_hung_disk_resets_the_node_before_iscsi_gives_up(lab: Cluster) -> None:
     start(lab)
     wait_for(lab, "node1")
+    lab.wait(lambda: "its disks are reserved" in lab.ok("node3", "synodctl", "bounds"), "it is reserved")
     lab.lab.cut("node1", "node3", only=iscsi.STORAGE_NETWORK)
     lab.wait(lambda: not lab.lab.is_on("node1"), "node1 is reset", 100, poll=1)
     wait_for(lab, "node2")
