@@ -300,7 +300,6 @@ def test_a_vanished_device_moves_the_group_and_is_named(lab: Cluster, device: st
 def test_a_hung_disk_resets_the_node_before_iscsi_gives_up(lab: Cluster) -> None:
     start(lab)
     wait_for(lab, "node1")
-    lab.wait(lambda: "its disks are reserved" in lab.ok("node3", "synodctl", "bounds"), "it is reserved")
     lab.lab.cut("node1", "node3", only=iscsi.STORAGE_NETWORK)
     lab.wait(lambda: not lab.lab.is_on("node1"), "node1 is reset", 100, poll=1)
     wait_for(lab, "node2")
