@@ -74,6 +74,8 @@ def _inject(bed: Testbed, kind: Kind, victim: str, trial: Trial) -> None:
     asked = [node for node in SERVERS if not (kind.is_pause and node == victim)]
     answers = dict(zip(asked, at_once(bed.has_file_system, asked), strict=True))
     trial.mounted_on = [node for node, answer in answers.items() if answer]
+    if kind.is_pause and bed.recipe.waits_for_return:  # its kernel has it too, and the disk accepts both
+        trial.mounted_on = sorted((*trial.mounted_on, victim))
     trial.silent = [node for node, answer in answers.items() if answer is None]
     trial.serves_during = bed.serves(after=_WRITE_SEC)
     _compare(bed, trial)
