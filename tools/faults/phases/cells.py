@@ -129,7 +129,8 @@ def unit_files() -> dict[str, str]:
         for role, node in HOMES.items():
             files[names[role]] = (
                 f"[Unit]\nDescription={role} of the phase '{phase.name}'\nStartLimitIntervalSec=0\n"
-                f"[X-Synod]\nNodes={node}\nDependencyTimeoutSec={TIMEOUT_SEC}\n{_KEYS[role].format(**names)}"
+                f"[X-Synod]\nWhere=name={node}\n"  # unlike Nodes=, it leaves the unit under the lease
+                f"DependencyTimeoutSec={TIMEOUT_SEC}\n{_KEYS[role].format(**names)}"
                 f"[Service]\nExecStart=/bin/sleep infinity\n{_TIMES[role]}"
             )
     return files

@@ -14,7 +14,8 @@ from synod.log.protocol.two_node import PAIR
 AGENT: Final = "synod.service"
 PAUSE_SEC: Final = 2.0
 _RESTART_SEC: Final = 10.0
-_UNIT: Final = "[X-Synod]\nNodes={node}\n{keys}[Service]\nExecStart=/bin/sleep infinity\n"
+_UNIT: Final = "[X-Synod]\nWhere=name={node}\n{keys}[Service]\nExecStart=/bin/sleep infinity\n"
+"""With Nodes=, the unit would need no lease."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
