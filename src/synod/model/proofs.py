@@ -31,6 +31,7 @@ class Reach:
     """A node's instances of exclusive units and its enforced locks, divided by a proof."""
 
     ended: tuple[UnitName, ...] = ()
+    """Only those with a grant. A pre-existing instance may need no lease, and waits for the fencing."""
     kept: tuple[UnitName, ...] = ()
     ended_locks: tuple[Claim, ...] = ()
     kept_locks: tuple[Claim, ...] = ()
@@ -65,7 +66,7 @@ def reach_of(
         one for one in claims if not is_final and guards_late_writes(one, node, are_disks_fenced=is_scsi)
     ]
     return Reach(
-        ended=tuple(row.unit for row in held if row.unit not in kept),
+        ended=tuple(row.unit for row in held if row.unit not in kept and row.grant_on(node.name)),
         kept=tuple(kept),
         ended_locks=tuple(claim for claim in claims if claim not in guards),
         kept_locks=tuple(guards),
