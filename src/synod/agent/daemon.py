@@ -204,7 +204,7 @@ class Daemon:
             tasks.create_task(self._reserves.keep_filled(), name="reserves")
 
     def end(self) -> None:
-        """Let until_ended() return, as for SIGTERM."""
+        """Handle SIGTERM and SIGINT: wake until_ended(), which checks for a mask and returns."""
         self._is_signalled = True
         self._unit_monitor.reloaded.set()
 
@@ -417,9 +417,8 @@ class Daemon:
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
-        if (
-            self._unit_monitor.manager.has_seen_boot_end
-        ):  # perhaps just now, when there was no engine to tell
+        # The boot may have ended since the query above, while there was no engine to get that event.
+        if self._unit_monitor.manager.has_seen_boot_end:
             self.feed(BootOver())
         if self._unit_monitor.is_stopping:
             self.feed(ShutdownBegun())

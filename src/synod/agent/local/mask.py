@@ -20,7 +20,7 @@ _UNIT: Final = UnitName("synod.service")
 
 
 async def is_masked(paths: Paths, jobs: JobRunner) -> bool:
-    """Whether PID 1 has loaded a mask. It is asked only if there is one, because it may not answer."""
+    """Whether synod.service is loaded as masked. PID 1 may hang, so it is asked only if the link exists."""
     links = (paths.local_units / _UNIT, paths.runtime_units / _UNIT)
     if any(os.path.realpath(link) == os.devnull for link in links):  # noqa: ASYNC240 (no disk is read)
         with contextlib.suppress(SynodError):
