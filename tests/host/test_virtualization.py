@@ -3,23 +3,29 @@ from pathlib import Path
 
 import pytest
 
-from synod.host.virtualization import virtualization
+from synod.host.virtualization import kind_of_machine
 
 
 @pytest.mark.parametrize(
     ("nearest", "machine", "answer"),
-    [("kvm", "kvm", "kvm"), ("none", "none", ""), ("docker", "kvm", ""), ("systemd-nspawn", "none", "")],
+    [
+        ("kvm", "kvm", "virtual"),
+        ("none", "none", "physical"),
+        ("docker", "kvm", ""),
+        ("lxc", "none", ""),
+        ("", "none", "virtual"),
+    ],
 )
-def test_only_a_virtual_machine_is_one(
+def test_the_kind_of_machine(
     nearest: str, machine: str, answer: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     program = tmp_path / "systemd-detect-virt"
     program.write_text(f'#!/bin/sh\n[ "$1" = --vm ] && echo {machine} || echo {nearest}\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
-    assert virtualization() == answer
+    assert kind_of_machine() == answer
 
 
 def test_nobody_to_ask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert virtualization() == "unknown"
+    assert kind_of_machine() == "virtual"

@@ -122,8 +122,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
                 level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000,
-                is_virtual=True),
-        "9c04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440c3",
+                machine="virtual"),
+        "9c04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440a77669727475616c",
     ),
     (ReportManager(node=A, is_unresponsive=True, lacks_bus=False), "944ca161c3c2"),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),

@@ -221,9 +221,13 @@ class Cluster:
             yield
 
     def pretend_physical(self) -> None:
-        """Hide from the next agents that nodes with their own kernels are virtual machines."""
-        script = 'printf "#!/bin/sh\\necho none\\n" >"$1"; chmod +x "$1"; sync -f "$1"'
-        self.everywhere("sh", "-ec", script, "sh", DETECT_VIRT)
+        """Make the lease a proof for data, for the next agents on nodes with their own kernels.
+
+        The nodes pose as containers: real hardware would need a watchdog device, which delays takeovers.
+        """
+        program = '#!/bin/sh\n[ "$1" = --vm ] && echo none || echo container-other'
+        script = 'echo "$2" >"$1"; chmod +x "$1"; sync -f "$1"'
+        self.everywhere("sh", "-ec", script, "sh", DETECT_VIRT, program)
 
     def bus(self, node: str) -> str:
         """Return the process id of the message bus, whichever implementation runs."""

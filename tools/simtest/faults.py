@@ -30,7 +30,7 @@ from synod.engine.protocol.requests import (
 )
 from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import FENCE_LOST, FENCE_PROOF, PROPERTIES, STRATEGY, VOTER_REPLACE, VOTERS_MIN
-from synod.model.commands import ReportUnnamed, RequestedRole, TicketVerb
+from synod.model.commands import VIRTUAL, ReportUnnamed, RequestedRole, TicketVerb
 from synod.model.locks import LockRequest
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.unit_state import AUTO_RESTART
@@ -190,7 +190,7 @@ def _hang(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
 
 def _pause_guest(world: CheckedWorld, machine: Machine, fault: Fault) -> None:
     """Pause a virtual machine for up to three of its leases."""
-    if machine.hardware_read.is_virtual:
+    if machine.hardware_read.machine == VIRTUAL:
         machine.hang_kernel(max(machine.leases) * (500 + fault.amount * 5 // 2) // 1000, is_pause=True)
 
 

@@ -12,6 +12,7 @@ from simtest.faults import Fault
 from simtest.world import CheckedWorld
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.cluster.leader import SINGLE_TIER_NODES_MAX
+from synod.model.commands import VIRTUAL
 from synod.sim.clock import Rng
 
 OUTAGES_CHANCE: Final = 0.5
@@ -69,7 +70,7 @@ def _draw_outage(rng: Rng, world: CheckedWorld, faults: list[Fault]) -> list[Fau
     machines, openings = list(world.machines.values()), list(_OPENINGS)
     if any(machine.hardware_watchdog_usec for machine in machines):
         openings += ["hang"] * (len(_OPENINGS) // 2)
-    if any(machine.hardware_read.is_virtual for machine in machines):
+    if any(machine.hardware_read.machine == VIRTUAL for machine in machines):
         openings += ["pause guest"] * (len(_OPENINGS) // 2)
     if len(machines) > SINGLE_TIER_NODES_MAX:
         openings += ["parent"] * (len(_OPENINGS) // 2)

@@ -236,7 +236,7 @@ class UnitBounds(TypedDict):
     device_usec: int | None
     """The bound if a fence device comes before the lease, without the device's own time; else None."""
     data: NotRequired[str]
-    """What protects the unit's shared data from a paused virtual machine, if it has such data."""
+    """What protects the unit's shared data from a node that continues late, if it has such data."""
 
 
 class HealthCheck(TypedDict):

@@ -166,10 +166,6 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "A managed service is not enabled, so an upgrade of its package can leave it stopped.",
     ),
-    "pausable-node": (
-        Severity.WARNING,
-        "An exclusive unit on a virtual machine: no lease covers a pause; it needs a device's proof.",
-    ),
     "bad-resource": (Severity.ERROR, "An OCF resource has an invalid [X-OCF] section, or has Restart=."),
     "destructive-agent": (Severity.ERROR, "An OCF resource agent would wipe its data without Pacemaker."),
     "unsupported-agent": (Severity.WARNING, "An OCF resource agent needs Pacemaker or corosync."),

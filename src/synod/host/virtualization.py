@@ -1,21 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Detects a virtual machine, whose clocks miss the time of a pause. Source: systemd-detect-virt(1)."""
+"""Tells a virtual machine from a physical one and from a container. Source: systemd-detect-virt(1)."""
 
 import subprocess
 from typing import Final
+
+from synod.model.commands import PHYSICAL, VIRTUAL
 
 _PROGRAM: Final = "systemd-detect-virt"
 _TIMEOUT_SEC: Final = 5
 _UNKNOWN: Final = "unknown"
 
 
-def virtualization() -> str:
-    """Return the name of the hypervisor; empty on hardware or in a container, and "unknown" in doubt.
+def kind_of_machine() -> str:
+    """Return the value of ``NodeRow.machine``. In doubt, that is VIRTUAL.
 
-    A container is not paused separately from its host, and the host has to be checked on its own.
+    A container does not stand still separately from its host, and the host has to be checked on its own.
     """
-    nearest, machine = _ask(), _ask("--vm")
-    return machine if machine != "none" and (machine == nearest or _UNKNOWN in (machine, nearest)) else ""
+    nearest, hypervisor = _ask(), _ask("--vm")
+    if nearest == hypervisor == "none":
+        return PHYSICAL
+    return VIRTUAL if nearest == hypervisor or _UNKNOWN in (nearest, hypervisor) else ""
 
 
 def _ask(*options: str) -> str:

@@ -222,8 +222,8 @@ class SetNode:
     """Whether the node is leaving because its machine shuts down."""
     hardware_watchdog_usec: int | None = None
     """See ``NodeRow.hardware_watchdog_usec``. None leaves the value unchanged."""
-    is_virtual: bool | None = field(default=None, metadata={SINCE: 3})
-    """See ``NodeRow.is_virtual``. None leaves the value unchanged."""
+    machine: str | None = field(default=None, metadata={SINCE: 3})
+    """See ``NodeRow.machine``. None leaves the value unchanged."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -563,6 +563,9 @@ class ResetFailed:
     units: tuple[UnitName, ...]
 
 
+VIRTUAL: Final = "virtual"
+PHYSICAL: Final = "physical"
+"""The values of ``NodeRow.machine``."""
 SBD_DISK: Final = "sbd"
 SCSI_DISK: Final = "scsi"
 

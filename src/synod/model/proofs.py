@@ -6,7 +6,7 @@ Proof                                        What outlives it
 ===========================================  =================================================
 A device or an administrator: it is off.     nothing
 The lease, after a boot of the same machine  nothing
-The lease                                    see ``grants.outlives_lease``; a GFS2 on a guest
+The lease                                    see ``grants.outlives_lease`` and shared_storage.py
 sbd                                          on a guest, all that writes to shared storage
 SCSI reservations                            on a guest, all that writes to a network directory
 ===========================================  =================================================

@@ -24,6 +24,8 @@ from synod.model.attributes import (
 )
 from synod.model.commands import (
     FENCE_TIMEOUT_USEC,
+    PHYSICAL,
+    VIRTUAL,
     Desired,
     NewGrant,
     NodeState,
@@ -53,7 +55,7 @@ RESUME_CONFIRMED_LEVEL: Final = 2
 LEASED_SHUTDOWN_LEVEL: Final = 2
 """The feature level from which a node keeps its lease and its watchdog while it shuts down."""
 VIRTUAL_LEVEL: Final = 3
-"""The feature level from which ``NodeRow.is_virtual`` is recorded."""
+"""The feature level from which ``NodeRow.machine`` is recorded."""
 _ADDRESS: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}|[0-9a-f:]{2,39}(%[\w-]{1,15}(\.\d{1,4})?)?", re.ASCII)
 
 
@@ -533,8 +535,8 @@ class NodeRow:
     """Whether this boot has confirmed a pause but not the resume, so that no disk can fence it."""
     number: int = field(default=0, metadata={SINCE: 2})
     """A positive number that no other member has had or will get; 0 below feature level 2."""
-    is_virtual: bool = field(default=False, metadata={SINCE: 3})
-    """Whether the node is a virtual machine, which can be paused (shared_storage.py)."""
+    machine: str = field(default="", metadata={SINCE: 3})
+    """VIRTUAL or PHYSICAL; empty for a container, and until the node has reported it."""
     fence_disks: tuple[tuple[NodeName, str], ...] = field(default=(), metadata={SINCE: 3})
     """The nodes of ``fences`` for which that device is only a disk, each with its kind (``Fenced.disk``)."""
     cluster_attributes: dict[str, str] = field(default_factory=dict)
@@ -619,10 +621,20 @@ class NodeRow:
         self.lease_usec = max(self.lease_usec, command.lease_usec)
         if command.hardware_watchdog_usec is not None:
             self.hardware_watchdog_usec = max(command.hardware_watchdog_usec, 0)
-        if command.is_virtual is not None:
-            self.is_virtual = command.is_virtual
+        if command.machine is not None:
+            self.machine = command.machine
         if command.level is not None:
             self.level = command.level
+
+    @property
+    def is_virtual(self) -> bool:
+        """Whether the node can be paused, together with all its watchdogs."""
+        return self.machine == VIRTUAL
+
+    @property
+    def may_continue_late(self) -> bool:
+        """Whether its kernel can stand still beyond the lease without being reset (shared_storage.py)."""
+        return self.is_virtual or (self.machine == PHYSICAL and not self.hardware_watchdog_usec)
 
     @property
     def is_worker(self) -> bool:

@@ -2,8 +2,9 @@
 """What a node could still write to shared storage after a takeover (docs/safety.md, 3.5).
 
 A lease and a watchdog count on the node's clock. A virtual machine can be paused for any time, and then
-completes the writes that it had begun, even if it is reset a moment later. So on such a node, a proof that
-rests on the clock ends only what cannot reach the data of a successor.
+completes the writes that it had begun, even if it is reset a moment later. So does a physical machine whose
+kernel hangs, unless a hardware watchdog resets it. On such a node, a proof that rests on the clock ends only
+what cannot reach the data of a successor.
 """
 
 from synod.base.ids import NodeName
@@ -27,11 +28,12 @@ def storage_of(row: Row, node: NodeName) -> str:
 
 
 def may_write_late(row: Row, node: NodeRow, *, are_disks_fenced: bool = False) -> bool:
-    """Whether a unit's instance could damage its successor's data after a pause of its node."""
-    storage = storage_of(row, node.name) if node.is_virtual else ""
+    """Whether a unit's instance could damage its successor's data after its node has stood still."""
+    storage = storage_of(row, node.name) if node.may_continue_late else ""
     return bool(storage) and not (are_disks_fenced and storage.startswith("/dev/"))
 
 
 def guards_late_writes(claim: Claim, node: NodeRow, *, are_disks_fenced: bool = False) -> bool:
     """Whether a lock must outlast a pause of its node. The kernel holds a bound lock for a GFS2."""
-    return node.is_virtual and claim.is_enforced and bool(claim.request.path) and not are_disks_fenced
+    is_bound = claim.is_enforced and bool(claim.request.path)
+    return is_bound and node.may_continue_late and not are_disks_fenced

@@ -20,7 +20,6 @@ from synod.config.verify.linter import verify
 CASES = sorted((Path(__file__).parent / "corpus/bad").iterdir())
 UNITS = "etc/systemd/system"
 NODES = {
-    "a-virtual-machine.service": {"virtualization": "kvm"},
     "a-slow-stop.service": {"stop_usec": 4 * 10**6},
     "nodes-that-are-no-members.service": {"members": ("node1", "node2", "storage")},
     "a-check-without-its-program.service": {"programs": Path("/")},

@@ -329,18 +329,6 @@ def test_a_cycle_through_an_alias(tmp_path):
     assert "a.service after c.service" in finding.message
 
 
-def test_a_virtual_machine(tmp_path):
-    put(
-        tmp_path,
-        **{"a.service": annotated("Instances=all"), "b.service": annotated(), "c.service": annotated()},
-    )
-    (tmp_path / "etc/hostname").write_text("node1.example.com\n")
-    assert found(tmp_path, virtualization="none") == []
-    assert found(tmp_path, virtualization="kvm") == [("pausable-node", "b.service", "b.service", 3)]
-    assert found(tmp_path, virtualization="kvm", files=[tmp_path / ETC / "b.service"]) == []
-    assert found(tmp_path, virtualization="kvm", needs_watchdog=False) == []
-
-
 def test_a_circle_through_local_ordering(tmp_path):
     put(
         tmp_path,

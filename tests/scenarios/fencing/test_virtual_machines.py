@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""On a virtual machine, a lease is proof for processes but not for data (docs/safety.md, 3.5).
+"""A lease is proof for data only where something resets the machine in time (docs/safety.md, 3.5).
 
 The world's checkers fail if a mount is ever in use on a node without its grant.
 """
@@ -12,7 +12,7 @@ from synod.engine.protocol.effects import QUERY_DEVICE, SWITCH_POWER
 from synod.engine.protocol.events import DevicesLoaded, DiskSeen, DisksSeen, FenceReported
 from synod.engine.protocol.requests import ConfirmOff
 from synod.engine.status.cluster import list_bounds, list_units, status
-from synod.model.commands import SBD_DISK, NodeState
+from synod.model.commands import PHYSICAL, SBD_DISK, VIRTUAL, NodeState
 from synod.model.disks import Disk
 from synod.model.locks import LockRequest
 from synod.model.snapshot import decode_state, encode_state
@@ -36,15 +36,15 @@ B = NodeName("b")
 MOUNT = "data.mount"
 
 
-def guests(*, is_virtual: bool = True) -> CheckedWorld:
+def guests(kind: str = VIRTUAL) -> CheckedWorld:
     """Return a cluster in which b runs a mount, a database on it, and a web server without data."""
     world = cluster(
         spec(MOUNT, prefer="b:10"),
         spec("db", requires=MOUNT, after=MOUNT, colocate_with=MOUNT),
         spec("web", prefer="b:10"),
     )
-    for machine in world.machines.values() if is_virtual else ():
-        machine.set_virtual()
+    for machine in world.machines.values():
+        machine.set_kind(kind)
     for unit in "db", "web":
         assert systemctl(world, "a", "start", unit).status == 0
     world.run(3 * SEC)
@@ -107,10 +107,55 @@ def test_a_mount_or_a_part_waits_only_if_it_writes_to_storage(storage: str, *, d
     assert (others_have(world, MOUNT), others_have(world, "web")) == (does_move, does_move)
 
 
-def test_a_physical_machine_fails_over_by_its_lease() -> None:
-    world = guests(is_virtual=False)
+@pytest.mark.parametrize(("kind", "timeout"), [("", 0), (PHYSICAL, SEC)])
+def test_a_container_or_a_machine_that_is_reset_fails_over_by_its_lease(kind: str, timeout: int) -> None:
+    world = guests(kind)
+    for machine in world.machines.values():
+        machine.set_hardware_watchdog(timeout)
+    world.run(SEC)
+    assert all(one["movable"] for one in list_bounds(node_of(world, "a")))
     world["b"].power_cut()
-    becomes(world, lambda: others_have(world, "db"), "db has moved", 10 * SEC)
+    becomes(world, lambda: others_have(world, "db"), "db has moved", 10 * SEC + 2 * timeout)
+
+
+def test_the_data_waits_for_a_hung_kernel_that_nothing_resets() -> None:
+    world = guests(PHYSICAL)
+    world["b"].hang_kernel(60 * SEC, is_pause=True)
+    world.run(50 * SEC)
+    assert (others_have(world, "web"), others_have(world, MOUNT)) == (True, False)
+    (alarm,) = (one.text for _, one in state(world).alarms)
+    assert "no hardware watchdog" in alarm
+    world.run(60 * SEC)
+    assert len(where(world, "db")) == 1
+
+
+def test_bounds_and_status_name_the_step_for_a_physical_machine() -> None:
+    world = guests(PHYSICAL)
+    world["b"].locks.ask(LockRequest(id=0, name="gfs2", path="/sys/x"))
+    world.run(2 * SEC)
+    node = node_of(world, "a")
+    texts = [one["why_never"] for one in list_bounds(node) if one["unit"] == u("db")]
+    texts += [one["reason"] for one in list_units(node) if one["unit"] == MOUNT]
+    texts += [text for text in status(node)["warnings"] if "gfs2" in text]
+    assert ["RuntimeWatchdogSec=" in text and "virtual" not in text for text in texts] == [True] * 3
+
+
+def test_sbd_frees_the_data_of_a_physical_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fence(agent: Agent, order: int, target: NodeName, action: str) -> None:
+        if not action:
+            world[target].power_cut()
+        done = FenceReported(order=order, is_confirmed=not action, text="", silence_usec=SEC, disk=SBD_DISK)
+        world.clock.after(SEC, lambda: agent.step(done))
+
+    world = guests(PHYSICAL)
+    monkeypatch.setattr(Agent, "_fence", fence)
+    for name, machine in world.machines.items():
+        others = tuple(other for other in world.machines if other != name)
+        machine.agent.step(DevicesLoaded(targets=others, disks=tuple((one, SBD_DISK) for one in others)))
+    world.run(SEC)
+    assert all(one["movable"] for one in list_bounds(node_of(world, "a")))
+    world["b"].power_cut()
+    becomes(world, lambda: others_have(world, "db"), "db has moved", 30 * SEC)
 
 
 @pytest.mark.parametrize("proof", ["device", "confirm-off", "boot"])

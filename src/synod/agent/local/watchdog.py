@@ -11,7 +11,7 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.protocol.events import Event, HardwareRead, WatchdogChecked
-from synod.host.virtualization import virtualization
+from synod.host.virtualization import kind_of_machine
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 
 HEARTBEAT_AGE_USEC_MAX: Final = Usec(USEC_PER_SEC)
@@ -46,10 +46,10 @@ class WatchdogMonitor:
 
 async def watch_hardware(hardware: HardwareWatchdog, feed: Callable[[Event], None]) -> None:
     """Feed HardwareRead now, and whenever the timeout of the hardware watchdog changes."""
-    is_virtual, last = bool(await asyncio.to_thread(virtualization)), None
+    machine, last = await asyncio.to_thread(kind_of_machine), None
     while True:
         _, timeout = hardware.read()
         if timeout != last:
             last = timeout
-            feed(HardwareRead(timeout_usec=timeout, is_virtual=is_virtual))
+            feed(HardwareRead(timeout_usec=timeout, machine=machine))
         await asyncio.sleep(HARDWARE_SEC)

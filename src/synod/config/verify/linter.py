@@ -43,7 +43,7 @@ from synod.config.verify.nfs import lost_locks
 from synod.config.verify.ocf import resource, unsupported_agent
 from synod.config.verify.placement import placement
 from synod.config.verify.secrets import exposed_secrets
-from synod.config.verify.settings import pausable, provider, settings
+from synod.config.verify.settings import provider, settings
 from synod.config.verify.shared_disks import shared_disk
 from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.triggers import not_enabled, triggers
@@ -57,8 +57,6 @@ def verify(
     root: Path = Path("/"),
     files: Sequence[Path] | None = None,
     *,
-    virtualization: str = "",
-    needs_watchdog: bool = True,
     stop_usec: Usec | None = None,
     extra_check: Callable[[LoadedUnit], Iterator[Finding]] | None = None,
     members: Collection[str] = (),
@@ -68,8 +66,7 @@ def verify(
     """Check all units below a root, or only the given files in the context of those units.
 
     With ``files``, findings about other units are omitted, except for cycles that include a unit of the
-    files. ``virtualization`` is the output of systemd-detect-virt --vm, or empty if unknown.
-    ``needs_watchdog`` is false if a fence device replaces this node's watchdog, or may do so.
+    files.
     ``stop_usec`` is the time that this node's lease leaves for a stop, or None if it needs no watchdog.
     ``extra_check`` is called for each unit; it is for a check that runs programs.
     ``members`` are the cluster's nodes, if known. ``programs`` is the root of this node's programs, if any.
@@ -104,8 +101,6 @@ def verify(
     if files is None:
         findings += (*_confined(type_wide(index)), *_confined(ignored_files(index, host)))
         findings += _not_gated(index, host, run) or ()
-        if needs_watchdog:
-            findings += _confined(pausable(view, virtualization))
     return sorted(
         dict.fromkeys(findings), key=lambda found: (found.file, found.line, found.unit, found.code)
     )

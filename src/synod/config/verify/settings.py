@@ -53,17 +53,6 @@ def _fstab_entry(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterat
         yield found if is_disk else replace(found, severity=Severity.WARNING)
 
 
-def pausable(view: View, virtualization: str) -> Iterator[Finding]:
-    """Warn once if this node, which relies on its watchdog, is a virtual machine with exclusive units."""
-    specs = ((name, view.spec(name)) for name in sorted(view.units))
-    exclusive = next((name for name, spec in specs if spec is not None and spec.is_exclusive), None)
-    annotation = view.annotation(exclusive) if exclusive is not None else None
-    if virtualization not in ("", "none") and annotation is not None:
-        message = f"this node is a virtual machine ({virtualization}), and a lease does not cover its pauses"
-        hint = "add a fence device that switches it off, and run: synodctl set-property FenceProof=device"
-        yield at_annotation(annotation, "pausable-node", message, hint=hint)
-
-
 def socket_of(unit: UnitName) -> UnitName | None:
     """Return the socket that would start a service with Accept=yes; None unless the unit is an instance."""
     parts = split_name(unit)

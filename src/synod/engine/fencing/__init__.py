@@ -15,6 +15,6 @@ Start reading at lease.py, and then watchdog.py. The rules are in docs/safety.md
 - stop_proof: a unit counts as running until its resource is known to be free.
 - stop_failure: units that fail to stop.
 - busy_mounts: has the processes ended that keep a mount from stopping.
-- data_proof: which proof the shared data of a virtual machine will need.
+- data_proof: which proof shared data will need.
 - takeover_time: the worst-case times of ``synodctl bounds``.
 """

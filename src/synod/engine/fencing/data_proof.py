@@ -16,11 +16,13 @@ from synod.model.shared_storage import guards_late_writes, may_write_late, stora
 from synod.model.state import ClusterState
 
 _REMEDY = "add a fence device that switches it off and can tell that it is off (synod.fence(5))"
+_PHYSICAL_REMEDY = "start one with RuntimeWatchdogSec=, or add a fence device (synod.fence(5))"
 
 
 def _devices(state: ClusterState, node: NodeName) -> set[str]:
-    """Return the kinds of the devices that can confirm every loss of a node; "" is a power switch."""
-    return {dict(row.fence_disks).get(node, "") for row in state.nodes.values() if node in row.fences}
+    """Return the kinds of the devices that can confirm every loss of a node; "" ends everything."""
+    kinds = {dict(row.fence_disks).get(node, "") for row in state.nodes.values() if node in row.fences}
+    return {kind if state.nodes[node].is_virtual else "" for kind in kinds}
 
 
 def exposed_on(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> list[NodeName]:
@@ -44,20 +46,23 @@ def manual_takeover(state: ClusterState, row: Row, nodes: Iterable[NodeName]) ->
             storage = storage_of(row, name)
             why = why_unreserved(state.rows, row, state.nodes, name) if storage.startswith("/dev/") else ""
             other = f", or use a disk with persistent reservations ({why})" if why else ""
+            risk, remedy = "is a virtual machine, which may be paused", _REMEDY
+            if not node.is_virtual:
+                risk, remedy = "has no hardware watchdog, and its kernel may hang", _PHYSICAL_REMEDY
             return (
-                f"{name} is a virtual machine, which may be paused while {row.unit} writes to {storage}, "
-                f"so a takeover waits for its return or for confirm-off; {_REMEDY}{other}"
+                f"{name} {risk} while {row.unit} writes to {storage}, "
+                f"so a takeover waits for its return or for confirm-off; {remedy}{other}"
             )
     return ""
 
 
 def writers(state: ClusterState) -> dict[UnitName, list[Row]]:
     """Return for each unit the exposed exclusive units that it is, needs or follows, if there are any."""
-    guests = [name for name, row in state.nodes.items() if row.is_virtual]
+    nodes = [name for name, row in state.nodes.items() if row.may_continue_late]
     found: dict[UnitName, list[Row]] = {}
-    for row in state.rows.values() if guests else ():
+    for row in state.rows.values() if nodes else ():
         if not row.is_per_node and any(
-            exposed_on(state, row, [name]) for name in guests if name in row.reports
+            exposed_on(state, row, [name]) for name in nodes if name in row.reports
         ):
             queue, seen = [row.unit], {row.unit}
             for unit in queue:
@@ -70,15 +75,16 @@ def writers(state: ClusterState) -> dict[UnitName, list[Row]]:
 
 def lock_warnings(state: ClusterState) -> list[str]:
     """Describe each cluster file system that the loss of a member would freeze until confirm-off."""
-    stuck: dict[str, list[NodeName]] = {}
+    stuck: dict[tuple[str, bool], list[NodeName]] = {}
     table = state.applications.locks
     for name in sorted(table.enforced):
         kinds = _devices(state, name)
         for claim in table.claims_of(name).values() if "" not in kinds else ():
             if guards_late_writes(claim, state.nodes[name], are_disks_fenced=SCSI_DISK in kinds):
-                stuck.setdefault(claim.request.name, []).append(name)
+                stuck.setdefault((claim.request.name, state.nodes[name].is_virtual), []).append(name)
     return [
-        f"if the virtual machine {' or '.join(names)} fails, the users of {lock} wait for its return or for "
-        f"confirm-off; {_REMEDY}"
-        for lock, names in sorted(stuck.items())
+        f"if {'the virtual machine ' if is_virtual else ''}{' or '.join(names)} fails, the users of {lock} "
+        "wait for its return or for confirm-off; "
+        + (_REMEDY if is_virtual else f"it has no hardware watchdog, so {_PHYSICAL_REMEDY}")
+        for (lock, is_virtual), names in sorted(stuck.items())
     ]

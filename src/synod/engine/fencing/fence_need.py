@@ -51,7 +51,8 @@ def is_device_needed(view: NodeView, row: NodeRow) -> bool:
 
 def awaits_power_off(state: ClusterState, row: NodeRow) -> str:
     """Return why something would wait for a node after the expiry of its lease, as a clause; else ""."""
-    reach, paused = state.reach(row, Proof.LEASE), "it may be a paused virtual machine"
+    reach = state.reach(row, Proof.LEASE)
+    paused = "it may be a paused virtual machine" if row.is_virtual else "no hardware watchdog resets it"
     for kept in (state.rows[unit] for unit in reach.kept):
         if _only_waits_for(state, kept, row.name):
             continue

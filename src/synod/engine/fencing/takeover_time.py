@@ -5,7 +5,7 @@ The bound is computed from the configuration. It excludes the start of the unit 
 
 - There is no takeover if a unit that this unit needs or follows may be lost with the node for good.
 - A slow stop adds nothing: a partitioned node is reset by its watchdog, regardless of TimeoutStopSec=.
-- Shared data on a virtual machine waits for a fence device, unless its disks are reserved (data_proof.py).
+- Shared data for which a lease is no proof waits for a fence device (data_proof.py).
 - A hardware watchdog adds twice its timeout, unless a fence device replaces the watchdog.
 - The present recovery inhibitors add their longest delay.
 - The loss of the leader adds an election, during which the leases keep aging.
@@ -83,7 +83,7 @@ class Bound:
     by_device: Usec | None = None
     """The bound if the lease is the last level and a device answers, apart from that device's own time."""
     data: str = ""
-    """What protects the unit's shared data from the pause of a virtual machine."""
+    """What protects the unit's shared data from a node that continues after its lease."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -388,7 +388,8 @@ class HardwareRead:
 
     timeout_usec: Usec
     """The timeout of the hardware watchdog, or 0 if none is in use."""
-    is_virtual: bool = False
+    machine: str = ""
+    """See ``NodeRow.machine``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

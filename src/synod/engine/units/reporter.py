@@ -168,16 +168,16 @@ class Reporter:
             self._hardware is not None and self._hardware.timeout_usec != row.hardware_watchdog_usec
         )
         has_changed = (
-            row.has_watchdog != has_watchdog or has_new_timeout or self._virtual_news(row) is not None
+            row.has_watchdog != has_watchdog or has_new_timeout or self._machine_news(row) is not None
         )
         if has_changed and (view.may_announce_watchdog or not has_watchdog) and not view.ends_with_lease:
             self._register(has_watchdog=has_watchdog)
 
-    def _virtual_news(self, row: NodeRow) -> bool | None:
-        """Return whether this is a virtual machine, or None if the log knows that or cannot record it."""
+    def _machine_news(self, row: NodeRow) -> str | None:
+        """Return what kind of machine this is, or None if the log knows that or cannot record it."""
         if self._hardware is None or self._view.state.level < VIRTUAL_LEVEL:
             return None
-        return None if self._hardware.is_virtual == row.is_virtual else self._hardware.is_virtual
+        return None if self._hardware.machine == row.machine else self._hardware.machine
 
     def _register(self, *, has_watchdog: bool | None = None) -> None:
         view = self._view
@@ -206,7 +206,7 @@ class Reporter:
             level=view.level,
             is_shutdown=view.is_shutting_down,
             hardware_watchdog_usec=None if self._hardware is None else self._hardware.timeout_usec,
-            is_virtual=self._virtual_news(row),
+            machine=self._machine_news(row),
         )
         self._proposals.put(command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)
 

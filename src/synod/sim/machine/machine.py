@@ -20,7 +20,7 @@ from synod.log.protocol.effects import Ask, CancelRequests
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
 from synod.log.raft.machine import Raft
-from synod.model.commands import FENCE_TIMEOUT_USEC, Origin, RequestedRole
+from synod.model.commands import FENCE_TIMEOUT_USEC, VIRTUAL, Origin, RequestedRole
 from synod.model.data_reports import Data
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
@@ -633,7 +633,11 @@ class Machine:
 
     def set_virtual(self) -> None:
         """Make this a virtual machine."""
-        self.hardware_read = replace(self.hardware_read, is_virtual=True)
+        self.set_kind(VIRTUAL)
+
+    def set_kind(self, machine: str) -> None:
+        """Set ``NodeRow.machine``. By default it is empty, so that the lease is proof for data."""
+        self.hardware_read = replace(self.hardware_read, machine=machine)
         self._feed(self.hardware_read)
 
     @property

@@ -146,7 +146,7 @@ class Simulation:
         machine.is_member, machine.members = True, dict(self.world.network.roles)
         machine.leases = (node.lease_usec,)
         machine.hardware_read = HardwareRead(
-            timeout_usec=Usec(node.hardware_watchdog_usec), is_virtual=node.is_virtual
+            timeout_usec=Usec(node.hardware_watchdog_usec), machine=node.machine
         )
         machine.devices, machine.fence_usec = dict.fromkeys(node.fences, "works"), model.fence_usec
         machine.fence_delays, machine.fence_timeout_usec = dict(node.fence_delays), node.fence_timeout_usec

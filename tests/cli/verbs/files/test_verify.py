@@ -2,7 +2,6 @@
 import json
 import os
 import shutil
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -62,24 +61,10 @@ def test_a_member_warns_of_a_stop_that_may_outlast_its_lease(root: Path, synodct
         assert ("slow-stop" in synodctl("verify").out) == keeps_watchdog, agent
 
 
-def test_only_a_device_that_replaces_the_watchdog_covers_a_pause(
-    root: Path, synodctl: Synodctl, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def in_a_virtual_machine(*arguments, **keywords):
-        return verify(*arguments, **keywords | {"virtualization": "kvm"})
-
-    monkeypatch.setattr(import_module("synod.cli.verbs.files.verify"), "find", in_a_virtual_machine)
-    write(root / "etc/systemd/system/db.service", f"{SERVICE}[X-Synod]\n")
-    write(root / "etc/hostname", "node1\n")
-    for agent, is_pausable in ("fence_apc", False), ("fence_virsh", True), ("fence_sbd", True):
-        write(root / "etc/synod/fence.d/a.fence", f"[Device]\nAgent={agent}\nNodes=node*\n").chmod(0o600)
-        assert ("pausable-node" in synodctl("verify").out) == is_pausable, agent
-
-
 def test_the_shipped_units_cause_no_finding(root: Path, synodctl: Synodctl) -> None:
     shutil.copytree(ROOT / "units", root / "usr/lib/systemd/system", dirs_exist_ok=True)
     write(root / "etc/synod/member", "")
-    assert verify(root, virtualization="kvm") == []
+    assert verify(root) == []
     write(root / "etc/systemd/system/multi-user.target.wants/synod-address@192.0.2.1-24.service", "")
     assert synodctl("verify").out == ""
     write(root / "etc/systemd/system/synod-address@.service.d/a.conf", "[Service]\nTimeoutStopSec=1h\n")

@@ -28,7 +28,6 @@ from synod.fence.config import SUFFIXES, FenceConfig, load_fence, read_devices
 from synod.fence.registry import FenceRegistry
 from synod.fence.reports import NodeInfo
 from synod.host.paths import Paths
-from synod.host.virtualization import virtualization
 from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import FENCE_PROOF
 from synod.ocf.metadata import MetadataCheck
@@ -55,7 +54,6 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
     registry = _judged(installed, known)
     findings: list[Finding] = []
     if units or not files:
-        machine = virtualization() if root == Path("/") else ""
         # The agent runs this verb in its sandbox, where the directory of the devices looks empty.
         is_hidden = installed == FenceConfig() and paths.fence_configured.exists()
         needs_watchdog = not is_hidden and _needs_watchdog(installed, registry.plan(node).info)
@@ -64,8 +62,6 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
         findings += find(
             root,
             units or None,
-            virtualization=machine,
-            needs_watchdog=needs_watchdog,
             stop_usec=stop_usec,
             extra_check=MetadataCheck(paths),
             members=members,
