@@ -20,7 +20,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.node import Node
 from synod.engine.protocol.requests import ConfirmOff, Drain, PauseAll, StartUnits, StopUnits
 from synod.model import adoption
-from synod.model.commands import Desired
+from synod.model.commands import Desired, Proof
 from synod.model.grants import has_start_lock
 from synod.model.rows import Row
 from synod.model.snapshot import encode_state
@@ -80,7 +80,7 @@ def bring_up_nodes(world: CheckedWorld) -> None:
         for name, node in state.nodes.items():
             if node.is_drained:
                 world.synodctl(leader.name, Drain(node=name, is_drained=False))
-            if node.has_copy and not node.has_watchdog:
+            if node.has_copy and (not node.has_watchdog or state.reach(node, Proof.LEASE).is_partial):
                 _confirm_original_off(world, name)
         for row in state.rows.values():
             resolve_conflicts(world, state, row)

@@ -16,6 +16,7 @@ from synod.engine.protocol.requests import ConfirmOff
 from synod.engine.status import cluster as status
 from synod.model.commands import NodeState
 from synod.model.rows import LEASE_USEC
+from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from tests.scenarios.helpers import (
     SEC,
@@ -24,7 +25,9 @@ from tests.scenarios.helpers import (
     cluster,
     leased_on,
     node_of,
+    on,
     said,
+    spec,
     state,
     state_of,
     synodctl,
@@ -87,6 +90,30 @@ def test_an_unattended_original_needs_an_administrator_s_confirmation() -> None:
     original.power_cut()
     assert synodctl(world, "c", ConfirmOff(node=NodeName("b"))).status == 0
     becomes(world, lambda: where(world, "db") == "b", "db runs on the copy")
+
+
+@pytest.mark.parametrize(
+    "held", [spec("data.mount", prefer="b:10"), on("db", "b")], ids=["a guest's mount", "an anchor"]
+)
+def test_a_copy_asks_for_a_confirmation_if_a_grant_outlives_the_lease(held: UnitSpec) -> None:
+    name = held.unit.removesuffix(".service")
+    world = cluster(held, leased_on("web", "b"))
+    if name != "db":
+        world["b"].set_virtual()
+    world.run(3 * SEC)
+    for unit in name, "web":
+        assert systemctl(world, "c", "start", unit).status == 0
+    world.run(SEC)
+    original = world.clone("b")
+    world.run(60 * SEC)
+    assert (state_of(world, "b"), where(world, name)) == (NodeState.LOST, "")
+    (alarm,) = (one.text for _, one in state(world).alarms)
+    assert held.unit in alarm
+    assert "synodctl confirm-off b" in str(status.status(node_of(world, "c"))["warnings"])
+    original.power_cut()
+    assert synodctl(world, "c", ConfirmOff(node=NodeName("b"))).status == 0
+    becomes(world, lambda: len(where(world, name)) == 1, "the unit runs")
+    becomes(world, lambda: where(world, "web") == "b", "the copy runs units")
 
 
 @pytest.mark.parametrize("has_devices", [False, True])

@@ -54,7 +54,7 @@ def awaits_power_off(state: ClusterState, row: NodeRow) -> str:
     reach = state.reach(row, Proof.LEASE)
     paused = "it may be a paused virtual machine" if row.is_virtual else "no hardware watchdog resets it"
     for kept in (state.rows[unit] for unit in reach.kept):
-        if _only_waits_for(state, kept, row.name):
+        if not row.has_copy and _only_waits_for(state, kept, row.name):  # a copy waits for every grant
             continue
         if may_write_late(kept, row):
             return f"{paused}, and {kept.unit} writes to {storage_of(kept, row.name)}"

@@ -396,7 +396,7 @@ def _newcomers(node: Node) -> list[str]:
     return [
         f"'{name}' has booted again without a clean shutdown, and runs units once the lease of its previous "
         "boot has expired"
-        if row.ends_with_lease
+        if row.ends_with_lease and not node.state.reach(row, Proof.LEASE).is_partial
         else f"'{name}' has booted on other hardware, and runs units once its previous machine is fenced; "
         f"if you are sure that that machine is powered off, run: synodctl confirm-off {name} --yes"
         for name, row in node.state.nodes.items()
