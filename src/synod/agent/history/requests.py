@@ -50,6 +50,8 @@ def record(
     for word in method.record.split():
         if value := params.get(word.strip("{}")) if word.startswith("{") else word:
             words += map(str, value if isinstance(value, list | dict) else [value])
+    if params.get("force"):
+        words.append("--force")
     subject = next((str(params[key]) for key in ("unit", "ticket", "node") if key in params), "")
     command = RecordRequest(
         node=member.membership.node,
