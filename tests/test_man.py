@@ -308,3 +308,8 @@ def test_every_setting_is_described_with_its_default() -> None:
 def test_every_section_of_the_settings_is_one_of_the_page() -> None:
     titles = re.findall(r"^\[(\w+)\] SECTION$", source("synod.conf.5"), re.M)
     assert titles == [name.upper() for name in dict.fromkeys(row.section for row in SETTINGS)]
+
+
+def test_no_example_passes_a_variable_as_a_token_on_a_command_line() -> None:
+    pages = (ROOT / "man").glob("*.rst")
+    assert [page.name for page in pages if re.search(r'--token[= ]"?\$', page.read_text())] == []
