@@ -492,3 +492,25 @@ def test_a_section_that_another_generator_wrote(tmp_path):
     (output / "synod-units").write_text("b.service\n")
     assert [entry[:2] for entry in found(tmp_path)] == [("not-gated", "a.service")]
     assert list(ungated_errors(scan(tmp_path), Host(), generator_run(tmp_path))) == ["a.service"]
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "is_stopped"),
+    [
+        ("Nodes=a", "", False),
+        ("Nodes=a b\nInstances=2", "", False),
+        ("ColocateWith=b.service\nRequires=b.service", "Nodes=a", False),
+        ("Nodes=a b", "", True),
+        ("Nodes=a\nOnQuorumLoss=stop", "", True),
+        ("Nodes=a\nTicket=shop", "", True),
+        ("Nodes=a", "PropagatesStopTo=a.service", True),
+        ("Nodes=a", "Conflicts=a.service", True),
+        ("Nodes=a\nRequires=b.service", "", True),
+        ("Nodes=a\nRequires=b.service", "Nodes=b", True),
+    ],
+)
+def test_a_unit_with_an_anchor_may_stop_slowly(tmp_path, own, other, is_stopped):
+    slow = f"[Service]\nExecStart=/bin/x\nTimeoutStopSec=20\n[X-Synod]\n{own}\n"
+    put(tmp_path, **{"a.service": slow, "b.service": annotated(other)})
+    findings = verify(tmp_path, stop_usec=4_000_000)
+    assert any((one.code, one.unit) == ("slow-stop", "a.service") for one in findings) == is_stopped

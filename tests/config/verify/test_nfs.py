@@ -6,7 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from synod.config.verify.linter import verify
+from synod.base.ids import UnitName
+from synod.config.load import load_unit
+from synod.config.specifiers import Host
+from synod.config.verify.incremental import IncrementalErrors
+from synod.config.verify.linter import index_of, verify
 from tests.paths import ROOT
 
 EXAMPLE = ROOT / "examples/nfs"
@@ -64,3 +68,14 @@ def test_a_server_with_a_single_node_never_moves(root: Path) -> None:
     (root / SETTINGS).unlink()
     (root / UNITS / "nfs-server.service.d/node.conf").write_text("[X-Synod]\nNodes=node1\n")
     assert hints(root) == []
+
+
+@pytest.mark.parametrize("file", [SETTINGS, f"{UNITS}/nfsdcld.service.d/cluster.conf"])
+def test_the_agent_refuses_an_installed_server_until_the_other_file_is_back(root: Path, file: str) -> None:
+    server, text = UnitName("nfs-server.service"), (root / file).read_text()
+    units = {server: load_unit(index_of(root)[0], server, Host())}
+    (root / file).unlink()
+    errors = IncrementalErrors().updated(units, index_of(root)[0], Host())
+    assert [one.code for one in errors.found.values()] == ["nfs-locks"]
+    (root / file).write_text(text)
+    assert errors.updated(units, index_of(root)[0], Host()).found == {}

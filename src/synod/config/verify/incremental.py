@@ -14,6 +14,7 @@ from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host
 from synod.config.verify.linter import errors, related_names
+from synod.config.verify.nfs import NFS_SERVER
 from synod.model.unit_state import is_address
 
 
@@ -31,6 +32,7 @@ class IncrementalErrors:
     ) -> "IncrementalErrors":
         """Return the errors of ``units``. A unit has changed unless it is the same object as before."""
         changed = changed_units(self.units, units)
+        changed += [NFS_SERVER] if NFS_SERVER in units else []  # its errors follow from other files too
         if not changed:
             return self
         related = {name: self.related.get(name, frozenset()) for name in units}

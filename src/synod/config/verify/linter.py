@@ -97,7 +97,7 @@ def verify(
             findings += _confined(foreign_networks(view, units[name], networks), name)
     findings += _confined(circles(view, subjects))
     if stop_usec is not None:
-        findings += (one for name in subjects for one in _confined(slow_stop(units[name], stop_usec)))
+        findings += (one for name in subjects for one in _confined(slow_stop(view, units[name], stop_usec)))
     if files is None:
         findings += (*_confined(type_wide(index)), *_confined(ignored_files(index, host)))
         findings += _not_gated(index, host, run) or ()
@@ -267,6 +267,7 @@ def _check_strictly(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield from placement(view, unit, annotation)
         yield from settings(view, unit, annotation)
         yield from gate_removed(unit)
+        yield from lost_locks(view, annotation)
 
 
 def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
@@ -285,7 +286,6 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield from loose_services(view, unit)
         yield from provider(view, unit)
         yield from not_enabled(view, unit)
-        yield from lost_locks(view, annotation)
         yield from shared_disk(view, unit)
     yield from local_dependencies(view, unit)
     yield from triggers(view, unit)

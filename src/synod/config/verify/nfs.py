@@ -13,9 +13,10 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
+from synod.config.load import load_unit
 from synod.config.verify.view import View, at_annotation, eligible
 
-_SERVER: Final = "nfs-server.service"
+NFS_SERVER: Final = UnitName("nfs-server.service")
 _TRACKER: Final = UnitName("nfsdcld.service")
 _CLIENT_LIST: Final = PurePosixPath("/var/lib/nfs/nfsdcld")
 """The default of storagedir=."""
@@ -23,10 +24,11 @@ _CLIENT_LIST: Final = PurePosixPath("/var/lib/nfs/nfsdcld")
 
 def lost_locks(view: View, annotation: Annotation) -> Iterator[Finding]:
     """Report each missing setting of NFS in synod-storage(7), if the annotation is that of the server."""
-    spec, tracker = annotation.spec, view.units.get(_TRACKER)
-    if annotation.unit != _SERVER or spec is None or not spec.is_exclusive or tracker is None:
+    spec = annotation.spec
+    if annotation.unit != NFS_SERVER or spec is None or not spec.is_exclusive:
         return
-    if len(eligible(spec) or ()) == 1:
+    tracker = view.units.get(_TRACKER) or load_unit(view.index, _TRACKER, view.host)
+    if len(eligible(spec) or ()) == 1 or not (tracker.fragment or _TRACKER in view.units):
         return
     settings = _read_settings(view.index.root)
     hints = []
@@ -36,7 +38,7 @@ def lost_locks(view: View, annotation: Annotation) -> Iterator[Finding]:
         hints.append("set storagedir= in [nfsdcld] of nfs.conf(5) to a directory on the shared file system")
     whole = [name for key in ("PartOf", "BindsTo") for name, _, _ in tracker.names("Unit", key, view.host)]
     if not whole and tracker.annotation is None:
-        hints.append(f"give {_TRACKER} PartOf={_SERVER} in [Unit]")
+        hints.append(f"give {_TRACKER} PartOf={NFS_SERVER} in [Unit]")
     for hint in hints:
         yield at_annotation(annotation, "nfs-locks", "the clients lose their locks in a move", hint=hint)
 
@@ -53,8 +55,9 @@ def _read_settings(root: Path) -> configparser.ConfigParser:
 
 def _is_default_shared(view: View) -> bool:
     """Return whether a mount or a symbolic link takes the default directory off the node's own disk."""
-    places = (_CLIENT_LIST, _CLIENT_LIST.parent)
-    mounted = [unit.value("Mount", "Where") for name, unit in view.units.items() if name.endswith(".mount")]
-    return any(
-        str(place) in mounted or (view.index.root / place.relative_to("/")).is_symlink() for place in places
-    )
+    for place in _CLIENT_LIST, _CLIENT_LIST.parent:
+        mount = UnitName(f"{'-'.join(place.parts[1:])}.mount")
+        has_mount = mount in view.units or view.index.find(mount).fragment
+        if has_mount or (view.index.root / place.relative_to("/")).is_symlink():
+            return True
+    return False

@@ -11,12 +11,14 @@ from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
-from synod.config.verify.view import at_annotation, at_assignment
+from synod.config.verify.view import View, at_annotation, at_assignment, eligible
 from synod.early.unit_names import split_name
 
 SHIPPED_TEMPLATES: Final = ("synod-address@.service", "synod-ocf@.service", "synod-ocf-promoted@.service")
 """The annotated units that Synod ships."""
 
+_NEEDS: Final = ("Requires", "RequiresAny", "Requisite", "BindsTo")
+_STOPPED_BY: Final = (*_NEEDS, "PartOf", "StopPropagatedFrom", "ColocateWith")
 _STOP_KEYS: Final = ("TimeoutStopSec", "TimeoutSec")
 _STOP_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
 """DefaultTimeoutStopSec= of systemd-system.conf(5)."""
@@ -46,7 +48,7 @@ def _stop_timeout(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]
         yield at_assignment(unit, "endless-stop", "Service", found[1].key, message, hint="set a time span")
 
 
-def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
+def slow_stop(view: View, unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
     """Report an exclusive service that allows its stop more than the ``stop_usec`` that the lease leaves.
 
     Only a timeout in the unit's own files says something about the service, so the default is not reported.
@@ -58,7 +60,7 @@ def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
     if found[0].path.rpartition("/")[2] in SHIPPED_TEMPLATES:
         return  # their timeouts are defaults too
     span = _span(found[1].value, _STOP_DEFAULT)
-    if span is None or span > stop_usec:
+    if (span is None or span > stop_usec) and not _is_anchored(view, unit.name):
         seconds = stop_usec / USEC_PER_SEC
         message = (
             "if another node could take over, a node without the quorum kills the unit or resets itself "
@@ -66,6 +68,22 @@ def slow_stop(unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding]:
         )
         hint = "if the stop can take longer, raise LeaseSec= in synod.conf(5), or use FenceProof=device"
         yield at_assignment(unit, "slow-stop", "Service", found[1].key, message, hint=hint)
+
+
+def _is_anchored(view: View, unit: str) -> bool:
+    """Whether the annotations show that a unit keeps running without a lease (docs/safety.md, 3.22)."""
+    places = set()
+    for name in view.reach(unit, _STOPPED_BY):
+        spec = view.spec(name)
+        if spec is None or spec.stops_without_quorum or spec.tickets or spec.absent_tickets:
+            return False
+        heads = filter(None, map(view.spec, view.reach(name, ("ColocateWith",))))
+        nodes = min(filter(None, map(eligible, heads)), key=len, default=())
+        is_awaited = spec.conflicts or view.dependents(name, ("Conflicts", "PropagatesStopTo"))
+        if is_awaited or not 0 < len(nodes) <= (spec.instances or 0):
+            return False
+        places.add(frozenset(nodes))
+    return len(places) == 1
 
 
 def _span(text: str, default: Usec) -> Usec | None:
