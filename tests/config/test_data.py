@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.ids import UnitName
-from synod.config.data import DataSettings, data_settings, mounted_by_agent
+from synod.config.data import DataSettings, data_settings
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.specifiers import Host
 
@@ -39,5 +39,7 @@ def test_units_without_grants_are_not_watched(tmp_path: Path, key: str) -> None:
 
 
 def test_the_resource_agent_for_file_systems_makes_a_mount_of_the_cluster(tmp_path: Path) -> None:
-    text = "[X-OCF]\nAgent=ocf:heartbeat:Filesystem\nParameter=directory=/srv/db/\n"
-    assert mounted_by_agent(load(tmp_path, text, "synod-ocf@fs.service")) == ["/srv/db"]
+    text = "[X-OCF]\nAgent=ocf:heartbeat:Filesystem\nParameter=directory=/srv/cache/\n"
+    settings = data_settings(load(tmp_path, f"{text}[X-Synod]\n", "synod-ocf@fs.service"), Host())
+    assert settings is not None
+    assert settings.mounted == ("/srv/cache",)

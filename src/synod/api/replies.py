@@ -295,6 +295,7 @@ class DataOrder(TypedDict):
     state: list[str]
     writable: list[str]
     named: list[str]
+    mounted: list[str]
     user: str
     is_batch: bool
     since_usec: int

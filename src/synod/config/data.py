@@ -32,6 +32,8 @@ class DataSettings:
     """The paths in ExecStart=, and its working directory."""
     user: str
     """Empty for root."""
+    mounted: tuple[str, ...] = ()
+    """The directory that it mounts as an OCF resource with the agent Filesystem."""
 
     @property
     def declares_data(self) -> bool:
@@ -63,18 +65,19 @@ def data_settings(unit: LoadedUnit, host: Host) -> DataSettings | None:
         writable=_paths(writable),
         named=_paths([*working, *_PATH.findall(" ".join(words("Service", "ExecStart")[1:]))]),
         user="" if user in ("root", "0") else user,
+        mounted=_mounted_by_agent(unit),
     )
 
 
-def mounted_by_agent(unit: LoadedUnit) -> list[str]:
-    """Return the directory that an OCF resource mounts with the agent Filesystem, in a list."""
+def _mounted_by_agent(unit: LoadedUnit) -> tuple[str, ...]:
     if not is_resource(unit.name) or not unit.value(SECTION, "Agent").endswith(":Filesystem"):
-        return []
+        return ()
     parameters: dict[str, str] = {}
     for _, line in unit.assignments(SECTION, "Parameter"):
         with suppress(ValueError):
             parameters |= [parse_pair("Parameter", line.value)]
-    return list(_paths([parameters.get("directory", "")]))
+    path = parameters.get("directory", "")
+    return (posixpath.normpath(f"/{path.lstrip('/')}"),) if path.startswith("/") and "\0" not in path else ()
 
 
 def _words(unit: LoadedUnit, host: Host, section: str, keys: tuple[str, ...]) -> Iterator[str]:

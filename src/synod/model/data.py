@@ -9,7 +9,7 @@ Invariant 3: the first node wins. A unit that runs elsewhere nevertheless does n
 Per-node units, floating units and roles are never bound: each of their nodes has its own copy.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import astuple, replace
 
 from synod.base.ids import NodeName, UnitName
@@ -22,8 +22,13 @@ from synod.model.unit_state import is_address, is_mount
 
 
 def shared_path(row: Row) -> str:
-    """Return a directory of a unit on a network or cluster file system that no grant guards, or ""."""
-    return next((one.shared for one in row.data.values() if one.shared), "")
+    """Return the shared storage that a service writes to without a mount unit of the cluster, or ""."""
+    return _most_exposed(one.shared for one in row.data.values())
+
+
+def _most_exposed(paths: Iterable[str]) -> str:
+    """Return the first path, but a device only if there is no other: SCSI fencing covers only devices."""
+    return min(filter(None, paths), key=lambda path: path.startswith("/dev/"), default="")
 
 
 def bindings(row: Row) -> dict[NodeName, Data]:
@@ -101,7 +106,9 @@ def merged(row: Row, node: NodeName, seen: Data) -> Data:
     if seen.local and is_better and row.spec is not None and may_bind(row.spec) and not obstacle(row, node):
         known = replace(known, local=seen.local, is_certain=seen.is_certain, is_lost=False)
     is_guarded = known.shared == seen.remote and not seen.shared
-    shared = seen.shared if is_guarded or not known.shared else known.shared
+    # The commands of a start open a disk only for a moment, as for LVM, LUKS and DRBD's metadata.
+    is_closed = known.shared.startswith("/dev/") and not (seen.shared or seen.fault)
+    shared = "" if is_guarded or is_closed else _most_exposed((known.shared, seen.shared))
     return replace(known, remote=known.remote or seen.remote, shared=shared, fault=seen.fault)
 
 

@@ -22,7 +22,7 @@ class Data:
     remote: str = ""
     """A directory that is certain in that sense, and on storage that other nodes can reach."""
     shared: str = ""
-    """A directory on a network or cluster file system that is no exclusive mount of the cluster."""
+    """A directory on a network or cluster file system that is no mount unit of the cluster, or a device."""
     fault: str = ""
     """Why the last look is incomplete, as a clause."""
     is_lost: bool = False

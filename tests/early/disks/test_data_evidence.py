@@ -9,6 +9,8 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -28,7 +30,7 @@ data.processes_by_unit = lambda: {"db.service": [service.pid]}
 print(json.dumps(data.Looker().look({"orders": [order], "guarded": guarded})))
 """
 ORDER = {"unit": "db.service", "look": 1, "state": [], "writable": [], "named": [], "user": ""}
-ORDER |= {"is_batch": True, "since_usec": 1 << 62}
+ORDER |= {"is_batch": True, "since_usec": 1 << 62, "mounted": []}
 DB = "mkdir -p /var/lib/db/sub; "
 OLD = "echo x >{0}; touch -d yesterday {0}"
 
@@ -76,6 +78,16 @@ NO_DATA = {
 }
 
 
+@pytest.fixture
+def device(tmp_path: Path) -> Iterator[str]:
+    (tmp_path / "image").write_bytes(bytes(4 << 20))
+    made = subprocess.run(("losetup", "-f", "--show", tmp_path / "image"), stdout=-1, text=True, check=False)
+    if made.returncode:
+        pytest.skip("there is no loop device")
+    yield made.stdout.strip()
+    subprocess.run(("losetup", "-d", made.stdout.strip()), check=True)
+
+
 @pytest.mark.root
 @pytest.mark.slow
 class TestLooks:
@@ -97,6 +109,27 @@ class TestLooks:
         up = DB + "mount -t tmpfs none /var/lib/db; exec 3<>/var/lib/db/table"
         assert look(up, ("/var/lib/db",)) == {"remote": "/var/lib/db"}
         assert look(DB + "true", ("/var/lib/db",), state=["/var/lib/db"]) == {"remote": "/var/lib/db"}
+
+    def test_a_block_device_that_is_open_for_writing_is_shared(self, device: str) -> None:
+        assert look(f"exec 3<>{device}") == {"shared": device}
+        assert look(f"exec 3<{device} 4<>/dev/null") == {}
+
+    def test_so_is_what_a_resource_agent_has_mounted_for_writing(self, device: str) -> None:
+        def mounted(how: str) -> dict[str, Any]:
+            return look(f"{DB}ln -s /var/lib/db /srv/db; {how}", ("/srv/db",), mounted=["/srv/db"])
+
+        subprocess.run(("mkfs.ext4", "-q", device), check=True)
+        assert mounted(f"mount {device} /srv/db") == {"shared": device}
+        for how in "true", f"mount -r {device} /srv/db", "mount -t tmpfs none /srv/db":
+            assert mounted(how) == {}
+
+    def test_drbd_is_exempt(self, device: str) -> None:
+        number = os.stat(device).st_rdev  # noqa: PTH116
+        entry = f"/sys/dev/block/{os.major(number)}:{os.minor(number)}"
+        pose = f"{DB}mount -t tmpfs none /sys/dev/block; mkdir {entry}; echo 147:0 >{entry}/dev; "
+        subprocess.run(("mkfs.ext4", "-q", device), check=True)
+        assert look(f"{pose}exec 3<>{device}") == {}
+        assert look(f"{pose}mount {device} /var/lib/db", ("/var/lib/db",), mounted=["/var/lib/db"]) == {}
 
     @pytest.mark.parametrize(
         ("script", "reason"),

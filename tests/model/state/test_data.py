@@ -99,3 +99,15 @@ def test_the_row_of_a_stopped_instance_is_kept_for_its_data() -> None:
     assert is_idle_instance(row)
     row.data[B] = replace(CERTAIN, unit=unit)
     assert not is_idle_instance(row)
+
+
+def test_a_network_directory_outranks_a_device_because_scsi_fencing_does_not_cover_it(log: Log) -> None:
+    eligible(log, *(Data(unit=DB, shared=path) for path in ("/dev/sdb", "/srv/nfs", "/dev/sdb")))
+    assert shared_path(log.state.rows[DB]) == "/srv/nfs"
+
+
+def test_a_device_counts_until_a_complete_look_finds_it_closed(log: Log) -> None:
+    eligible(log, Data(unit=DB, shared="/dev/sdb"), Data(unit=DB, fault="no answer"))
+    assert shared_path(log.state.rows[DB]) == "/dev/sdb"
+    eligible(log, Data(unit=DB))
+    assert shared_path(log.state.rows[DB]) == ""

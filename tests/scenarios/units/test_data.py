@@ -113,6 +113,16 @@ def test_a_directory_on_a_network_file_system_is_recorded_and_binds_nothing() ->
     assert synodctl(world, "a", MoveTo(unit=DB, node=C, is_waiting=True)).status == 0
 
 
+def test_a_raw_device_waits_for_a_real_proof_and_no_reservation_is_advised() -> None:
+    world = running(found=Data(unit=DB, shared="/dev/sdb"))
+    world["b"].set_virtual()
+    world.run(SEC)
+    reason = str(described(world))
+    assert ("writes to /dev/sdb" in reason, "reservations" in reason) == (True, False)
+    lose_b(world)
+    assert where(world, "db") == ""
+
+
 def test_neither_a_move_nor_a_drain_takes_it_away() -> None:
     world = running(ON_B, spec("web", colocate_with="db"))
     assert systemctl(world, "a", "start", "web").status == 0

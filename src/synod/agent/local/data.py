@@ -14,7 +14,7 @@ from typing import Final
 from synod.api.parameters import FoundData
 from synod.api.replies import DataOrder, DataOrders
 from synod.base.ids import UnitName
-from synod.config.data import DataSettings, data_settings, mounted_by_agent
+from synod.config.data import DataSettings, data_settings
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host
 from synod.engine.protocol.effects import WatchData
@@ -64,10 +64,7 @@ class DataService:
             for name, unit in units.items()
         }
         self.settings = {name: one for name, (_, one) in self._read.items() if one is not None}
-        self._guarded = [
-            *mount_points,
-            *(path for one in self.settings for path in mounted_by_agent(units[one])),
-        ]
+        self._guarded = [*mount_points, *(path for one in self.settings.values() for path in one.mounted)]
         self._watches = {unit: one for unit, one in self._watches.items() if unit in self.settings}
 
     def watch(self, effect: WatchData) -> None:
@@ -144,6 +141,7 @@ class DataService:
             "state": list(settings.state) if watch.look else [],  # their mounts may be gone
             "writable": list(settings.writable),
             "named": list(settings.named),
+            "mounted": list(settings.mounted),
             "user": settings.user,
             "is_batch": self._read[unit][0].is_batch,
             "since_usec": watch.since_usec,

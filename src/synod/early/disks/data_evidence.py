@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from synod.early.disks.storage import Kind, Storage
+from synod.early.disks.storage import Kind, Storage, is_on_drbd
 from synod.early.mount_table import Mount, is_within, read_table, read_text
 from synod.early.state_paths import STATE_TREES, is_in_state_tree, may_be_data
 
@@ -72,6 +72,14 @@ def _is_data_file(path: str) -> bool:
     return may_be_data(path) and not path.endswith(_RUNTIME_SUFFIXES)
 
 
+def _writes_to_disk(link: str) -> bool:
+    """Whether a descriptor in /proc is a block device other than DRBD, and open for writing."""
+    status = os.stat(link)
+    if not (stat.S_ISBLK(status.st_mode) and os.lstat(link).st_mode & stat.S_IWUSR):  # see proc_pid_fd(5)
+        return False
+    return not is_on_drbd(f"/sys/dev/block/{os.major(status.st_rdev)}:{os.minor(status.st_rdev)}")
+
+
 class _Process:
     """What /proc says about a process. Raises OSError if it has exited."""
 
@@ -121,6 +129,8 @@ class _Process:
             link = f"{self._proc}/fd/{fd}"
             with suppress(OSError):
                 target = os.readlink(link)
+                if target.startswith("/dev/") and _writes_to_disk(link):
+                    yield target, Kind.SHARED, link, target
                 if fd in ("1", "2") or not target.startswith("/") or not _is_data_file(target):
                     continue
                 info = read_text(f"{self._proc}/fdinfo/{fd}")
@@ -148,6 +158,8 @@ class Look:
                 self._processes.append(_Process(pid, storage, tables))
         self._certain: dict[str, Kind] = {}
         self._possible: dict[str, Kind] = {}
+        self._sources: list[str] = []
+        """The devices and exports that the service opens or mounts by itself."""
         self._reading = ""
 
     def run(self) -> "FoundData":
@@ -162,7 +174,7 @@ class Look:
         found["local"] = _first(self._certain, Kind.LOCAL) or _first(self._possible, Kind.LOCAL)
         found["is_certain"] = found["local"] in self._certain
         found["remote"] = _first(self._certain, Kind.CLUSTER, Kind.SHARED)
-        found["shared"] = _first(everything, Kind.SHARED)
+        found["shared"] = _first(everything, Kind.SHARED) or min(filter(None, self._sources), default="")
         return found
 
     def _enter(self, path: str) -> None:
@@ -175,6 +187,9 @@ class Look:
         return path, self._storage.of_path(path) if may_be_data(path) else Kind.NONE
 
     def _read_unit_file(self) -> None:
+        for point in self._order["mounted"]:
+            self._enter(point)
+            self._sources.append(self._storage.unguarded_source(point))
         for path, kind in map(self._resolve, self._order["state"]):
             self._certain[path] = kind
             with suppress(FileNotFoundError):  # PID 1 will create it
@@ -220,7 +235,11 @@ class Look:
             time.sleep(TEMPORARY_SEC)
         for path, kind, link, target in files:
             with suppress(OSError):
-                if os.readlink(link) == target:
+                if os.readlink(link) != target:
+                    continue
+                if target.startswith("/dev/"):
+                    self._sources.append(target)
+                else:
                     self._certain[os.path.dirname(path)] = kind
         if Kind.LOCAL not in self._certain.values():
             self._find_changes([path for path, kind in working.items() if kind is Kind.LOCAL])

@@ -66,6 +66,15 @@ class Storage:
             return Kind.SHARED
         return Kind.LOCAL if mount.is_on_block_device or mount.type.partition(".")[0] in _OWN else Kind.NONE
 
+    def unguarded_source(self, point: str) -> str:
+        """Return what a service has mounted at a point, if a late write can reach it; else "".
+
+        Its grant guards such a mount, but nothing reserves its disks. Raises OSError.
+        """
+        others = Storage(self.table, [one for one in self._guarded if one != point])
+        mount = self._at.get(others.resolve(point))
+        return mount.source if mount and others.of_mount(mount) in (Kind.LOCAL, Kind.SHARED) else ""
+
     def translate(self, mount: Mount, path: str) -> str:
         """Return the path by which PID 1 reaches a file of a mount in another namespace, if there is one."""
         inner = _rebased(path, mount.point, mount.root)

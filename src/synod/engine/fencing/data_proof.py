@@ -44,7 +44,8 @@ def manual_takeover(state: ClusterState, row: Row, nodes: Iterable[NodeName]) ->
         kinds, node = _devices(state, name), state.nodes[name]
         if "" not in kinds and may_write_late(row, node, are_disks_fenced=SCSI_DISK in kinds):
             storage = storage_of(row, name)
-            why = why_unreserved(state.rows, row, state.nodes, name) if storage.startswith("/dev/") else ""
+            is_reservable = storage.startswith("/dev/") and not shared_path(row)
+            why = why_unreserved(state.rows, row, state.nodes, name) if is_reservable else ""
             other = f", or use a disk with persistent reservations ({why})" if why else ""
             risk, remedy = "is a virtual machine, which may be paused", _REMEDY
             if not node.is_virtual:
