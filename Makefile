@@ -291,7 +291,7 @@ RECIPES :=
 WITHOUT :=
 .PHONY: faults-storage
 faults-storage: TRIALS :=
-faults-storage: containers venv deb ## inject faults under iSCSI, NFS, DRBD and GFS2, and look for lost writes
+faults-storage: containers venv deb ## inject faults under iSCSI, NFS, DRBD and PostgreSQL, and look for lost writes
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.storage --recipes "$(RECIPES)" --kinds "$(KINDS)" --without "$(WITHOUT)" \
 		$(if $(TRIALS),--trials $(TRIALS)) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-storage
 

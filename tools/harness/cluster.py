@@ -70,6 +70,17 @@ def at_once(action: Callable[[str], T], nodes: Iterable[str] = NODES) -> list[T]
         return list(pool.map(action, nodes))
 
 
+def archive(texts: Mapping[str, str]) -> str:
+    """Return the input for ``tar -xmP`` that writes texts to their absolute paths."""
+    output = io.BytesIO()
+    with tarfile.open(fileobj=output, mode="w") as tar:
+        for path, text in texts.items():
+            member, data = tarfile.TarInfo(path), text.encode()
+            member.size = len(data)
+            tar.addfile(member, io.BytesIO(data))
+    return output.getvalue().decode()
+
+
 def require_unused(name: str) -> None:
     """Raise SynodError if a live process owns the lab of this name."""
     if name in remains.labs() and name not in remains.orphans():
@@ -286,16 +297,11 @@ class Cluster:
 
     def write_units(self, units: Mapping[str, str], nodes: Sequence[str] = NODES) -> None:
         """Write files, named relative to the unit directory, and reload systemd."""
-        archive = io.BytesIO()
-        with tarfile.open(fileobj=archive, mode="w") as tar:
-            for name, text in units.items():
-                member, data = tarfile.TarInfo(f"{UNIT_DIRECTORY}/{name}"), text.encode()
-                member.size = len(data)
-                tar.addfile(member, io.BytesIO(data))
+        files = archive({f"{UNIT_DIRECTORY}/{name}": text for name, text in units.items()})
 
         def write(node: str) -> None:
             script = f"tar -xmP; {self.lab.machine(node).SYNC}; systemctl daemon-reload"
-            self.ok(node, "sh", "-ec", script, stdin=archive.getvalue().decode())
+            self.ok(node, "sh", "-ec", script, stdin=files)
 
         at_once(write, nodes)
 

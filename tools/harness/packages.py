@@ -70,6 +70,17 @@ STORAGE: Final = (
     "xfsprogs",
 )
 """For nodes with their own kernel: file systems, block devices, and services that use them."""
+MULTIPATH_AND_POSTGRESQL: Final = (
+    "lvm2",
+    "multipath-tools",
+    "open-iscsi",
+    "postgresql",
+    "psmisc",
+    "redis-server",
+    "resource-agents",
+    "xfsprogs",
+)
+"""For nodes with their own kernel. It is apart from STORAGE, because multipath's udev rules claim disks."""
 GFS2: Final = ("corosync", "dlm-controld", "gfs2-utils", "lvm2-lockd", "psmisc")
 """For nodes with their own kernel. Disable the first two, unless they are the subject."""
 NETWORK_MANAGERS: Final = ("dhcpcd-base", "dnsmasq-base", "ifenslave", "ifupdown", "network-manager")

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make faults-storage``: injects faults into the recipes of synod-storage(7), on nodes with own kernels.
 
-A round has each kind of fault once for each recipe. In every other round, beginning with the first, a
-process in a private mount namespace uses the file system. The exit status is 1 if any trial has a problem
+Without a selection it plays PLAN. Otherwise it plays rounds, each of which has each selected kind of fault
+once for each selected recipe. In every other trial of the plan, and in every other round, a process in a
+private mount namespace uses the file system. The exit status is 1 if any trial has a problem
 (verdict.py); its journals are saved in the output directory. Prints a table and, last, one JSON object.
 """
 
@@ -27,6 +28,20 @@ from harness.results import last_line, table
 from harness.witness import journal
 from synod.base.errors import SynodError, UsageError
 
+_PAUSES: Final = "paused,paused-clock,paused-failing-device"
+PLAN: Final = {
+    "iscsi-lvm+reserved": f"move,power,partition,{_PAUSES},paused,paused-clock,whole-network",
+    "iscsi-lvm+multipath": f"move,power,vanished-disk,storage-network,{_PAUSES},whole-network",
+    "iscsi-lvm+unreserved": f"power,{_PAUSES}",
+    "local-disk": "power,reboot,paused-clock,whole-network",
+    "postgresql-pair": "move,power,link,link-then-power,paused,paused-clock",
+    "postgresql-ocf": "move,power,link,paused-clock",
+    "redis-drbd": f"move,power,storage-network,vanished-disk,{_PAUSES},whole-network",
+    "mariadb-drbd": f"move,power,link-then-power,{_PAUSES},whole-network",
+    "iscsi-lvm": "move,power,partition,vanished-disk,reboot,power-all",
+    "nfs": "move,power,partition,both-networks,hung-disk",
+}
+"""The kinds that each recipe gets by default. A whole round would take twice as long."""
 _ROUNDS: Final = 2
 _COLUMNS: Final = ("recipe", "fault", "namespace", "pause/s:.1f", "writes:d", "lost:d", "outcome")
 
@@ -43,11 +58,22 @@ def main() -> int:
     """Play the trials that the command line selects."""
     parser = command.make_parser("faults-storage", "Faults of disks and their nodes.", "faults-storage")
     parser.add_argument("--deb", type=Path, help="package of Synod (default: the newest in build/)")
-    parser.add_argument("--trials", type=command.positive, help=f"default: {_ROUNDS} rounds")
+    parser.add_argument(
+        "--trials", type=command.positive, help=f"default: the plan, or {_ROUNDS} rounds of a selection"
+    )
     parser.add_argument("--recipes", default="", help="only these, by name and separated by commas")
     parser.add_argument("--kinds", default="", help="only these, by name and separated by commas")
     parser.add_argument("--without", default="", help="take this protection out of Synod; see mutations.py")
     return command.run(parser, _record)
+
+
+def planned() -> list[Step]:
+    """Return the trials of PLAN."""
+    return [
+        Step(recipe, kind, number % 2 == 0)
+        for recipe in command.select(RECIPES, ",".join(PLAN), "recipe")
+        for number, kind in enumerate(command.select(KINDS, PLAN[recipe.name], "kind"), 1)
+    ]
 
 
 def schedule(recipes: Sequence[Recipe], kinds: Sequence[Kind], trials: int | None) -> list[Step]:
@@ -71,20 +97,23 @@ def _record(options: argparse.Namespace) -> int:
     for trial in chain(_play_all(steps, mutation, options), _play_gfs2(faults, options)):
         played.append(trial)
         pause = "" if trial.pause_sec is None else f", pause {trial.pause_sec:.1f} s"
-        print(f"{len(played)}/{total} {trial.recipe} {trial.kind}: {_outcome(trial)}{pause}", flush=True)
+        name = f"{len(played)}/{total} {trial.recipe} {trial.kind} ({trial.duration_sec:.0f} s)"
+        print(f"{name}: {_outcome(trial)}{pause}", flush=True)
     print("", *table(_COLUMNS, map(_row, played)), sep="\n")
     print(last_line("faults-storage", figures(played), {}), flush=True)
     return 1 if any(trial.problems for trial in played) else 0
 
 
 def _select(recipes: str, kinds: str, trials: int | None) -> tuple[list[Step], list[gfs2.Fault]]:
-    """GFS2 has faults of its own. So KINDS= and TRIALS= apply to it only if it is the only recipe."""
+    """GFS2 has faults of its own, so it is played only if it is the only recipe."""
+    if not (recipes or kinds or trials):
+        return planned(), []
     if recipes == gfs2.NAME:
         return [], list(islice(cycle(command.select(gfs2.FAULTS, kinds, "kind")), trials or gfs2.TRIALS))
     steps = schedule(
         command.select(RECIPES, recipes, "recipe"), command.select(KINDS, kinds, "kind"), trials
     )
-    return steps, [] if recipes or kinds or trials else list(islice(cycle(gfs2.FAULTS), gfs2.TRIALS))
+    return steps, []
 
 
 def _play_gfs2(faults: Sequence[gfs2.Fault], options: argparse.Namespace) -> Iterator[Trial]:
@@ -111,7 +140,12 @@ def _play_all(
         for number, (recipe, kind, has_namespace) in enumerate(steps, 1):
             if bed is None or bed.recipe is not recipe:
                 stack.close()
-                bed = stack.enter_context(installed(recipe, options.deb, mutation))
+                try:
+                    bed = stack.enter_context(installed(recipe, options.deb, mutation))
+                except SynodError as error:
+                    bed = None
+                    yield Trial(recipe=recipe.name, kind=kind.name, error=f"cannot install: {error}")
+                    continue
             since = clock()
             trial = play(bed, kind, has_namespace=has_namespace)
             if trial.problems:

@@ -5,10 +5,11 @@ Source: dmsetup(8), and Documentation/target in the kernel's tree.
 """
 
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import Final
 
-from harness.cluster import Cluster
+from harness.cluster import Cluster, at_once
 from harness.examples.document import for_lab
+from harness.examples.pairs import PEER, PGSQL, Pair, psql
 from synod.lab.kernel import PRIVATE_DISKS
 
 SERVERS: Final = ("node1", "node2")
@@ -17,12 +18,14 @@ ARRAY: Final = "node4"
 MEDIUM: Final = PRIVATE_DISKS[0]
 
 _PORTAL: Final = for_lab("198.51.100.10")
+_PORTALS: Final = (_PORTAL, for_lab("192.0.2.4"))
+"""The second one is the address of ``ARRAY`` in the cluster's network."""
 _INITIATOR: Final = "iqn.2001-04.com.example"
 # Without reservations, each server reaches the medium through a mapping of its own, so that the disk can
 # hang for one of them. Reservations belong to a store, so they need a common one.
 _EXPORT: Final = """
-target=$1 medium=$2 portal=$3 initiator=$4 has_reservations=$5; shift 5
-ip address add $portal/24 dev eth1
+target=$1 medium=$2 portals=$3 initiator=$4 has_reservations=$5; shift 5
+ip address add ${portals%% *}/24 dev eth1
 modprobe -a dm_mod target_core_iblock iscsi_target_mod
 mountpoint -q /sys/kernel/config || mount -t configfs configfs /sys/kernel/config
 mkdir -p /var/target/pr
@@ -41,7 +44,7 @@ for node; do
     fi
     ln -s $lun $group/acls/$initiator:$node/lun_0/lun
 done
-mkdir $group/np/$portal:3260
+for portal in $portals; do mkdir $group/np/$portal:3260; done
 echo 0 >$group/attrib/authentication
 echo 1 >$group/enable
 """
@@ -55,51 +58,76 @@ sleep 1
 dmsetup reload $1 --table "$table"
 dmsetup resume $1
 """
+_RESERVATION: Final = (
+    "cd /sys/kernel/config/target/core/iblock_0/*/pr; cat res_holder res_pr_registered_i_pts"
+)
+_MULTIPATH: Final = "defaults {\nfind_multipaths no\nuser_friendly_names yes\n}\n"
 
 
-class Disk(Protocol):
-    """What a recipe's README asks for in prose, and its faults."""
+class Disk:
+    """What a recipe's README asks for in prose, and its faults. This class is a node's root disk."""
 
     def provide(self, cluster: Cluster) -> None:
         """Make the empty disk available to the servers."""
 
     def remove(self, cluster: Cluster, node: str) -> None:
         """Let all I/O of a node fail."""
+        raise NotImplementedError
 
     def hang(self, cluster: Cluster, node: str) -> None:
         """Let all I/O of a node wait."""
+        raise NotImplementedError
 
     def restore(self, cluster: Cluster, node: str) -> None:
         """Undo both faults, if there are any. The node may be off."""
 
+    def rejoin(self, cluster: Cluster, node: str) -> None:
+        """Do what the README asks for on a running node whose service another node has taken over."""
+
     def is_ready(self, cluster: Cluster, node: str) -> bool:
-        """Return whether the kernel of a running node has a disk with the current data."""
+        """Return whether a running node has the data that it should have."""
+        return True
+
+    def is_open_to(self, cluster: Cluster, node: str) -> bool:
+        """Return whether a write of a node would reach the data that the other server uses."""
+        return False
 
 
 @dataclass(frozen=True)
-class Iscsi:
+class Iscsi(Disk):
     """LUN 0 of a target on ``ARRAY``."""
 
     target: str
     has_reservations: bool = False
+    paths: int = 1
+    """With two, the servers run multipathd."""
 
     @property
-    def device(self) -> str:
-        """The path on the servers."""
-        return f"/dev/disk/by-path/ip-{_PORTAL}:3260-iscsi-{self.target}-lun-0"
+    def devices(self) -> list[str]:
+        """The device of each path on the servers."""
+        return [
+            f"/dev/disk/by-path/ip-{one}:3260-iscsi-{self.target}-lun-0" for one in _PORTALS[: self.paths]
+        ]
 
     def provide(self, cluster: Cluster) -> None:
         """Export the disk, and give each server a name of its own."""
-        arguments = self.target, MEDIUM, _PORTAL, _INITIATOR, str(int(self.has_reservations)), *SERVERS
+        portals = " ".join(_PORTALS[: self.paths])
+        arguments = self.target, MEDIUM, portals, _INITIATOR, str(int(self.has_reservations)), *SERVERS
         cluster.ok(ARRAY, "sh", "-ec", _EXPORT, "sh", *arguments)
-        for node in SERVERS:
+
+        def name(node: str) -> None:
             cluster.lab.write(node, "/etc/iscsi/initiatorname.iscsi", f"InitiatorName={_INITIATOR}:{node}\n")
+            if self.paths > 1:
+                cluster.lab.write(node, "/etc/multipath.conf", _MULTIPATH)
+                cluster.ok(node, "systemctl", "restart", "multipathd.service")
             cluster.ok(node, "systemctl", "try-restart", "iscsid.service")
 
+        at_once(name, SERVERS)
+
     def remove(self, cluster: Cluster, node: str) -> None:
-        """Delete the SCSI device, as the kernel does when a transport gives up on it."""
+        """Delete the SCSI device of the first path, as the kernel does when a transport gives up on it."""
         script = 'echo 1 >"/sys/block/$(basename "$(readlink -e "$1")")/device/delete"'
-        cluster.ok(node, "sh", "-ec", script, "sh", self.device)
+        cluster.ok(node, "sh", "-ec", script, "sh", self.devices[0])
 
     def hang(self, cluster: Cluster, node: str) -> None:
         """Let the array accept the node's commands and answer its pings, but complete nothing."""
@@ -108,17 +136,24 @@ class Iscsi:
     def restore(self, cluster: Cluster, node: str) -> None:
         """Let the array work again, and have the node look for the disk."""
         cluster.ok(ARRAY, "sh", "-ec", _RESUME, "sh", node)
-        if cluster.lab.is_on(node) and cluster.run(node, "test", "-b", self.device).returncode != 0:
+        if cluster.lab.is_on(node) and cluster.run(node, "test", "-b", self.devices[0]).returncode != 0:
             cluster.ok(node, "iscsiadm", "-m", "session", "--rescan")
 
     def is_ready(self, cluster: Cluster, node: str) -> bool:
-        """Return whether the node can read from the disk."""
-        argv = ("dd", f"if={self.device}", "of=/dev/null", "iflag=direct", "bs=4k", "count=1")
-        return cluster.run(node, *argv).returncode == 0
+        """Return whether the node can read from the disk on each path."""
+        argv = ("dd", "of=/dev/null", "iflag=direct", "bs=4k", "count=1")
+        return all(cluster.run(node, *argv, f"if={one}").returncode == 0 for one in self.devices)
+
+    def is_open_to(self, cluster: Cluster, node: str) -> bool:
+        """Ask the array whether the disk is not reserved, or has a key of the node."""
+        if not self.has_reservations:
+            return True
+        state = cluster.ok(ARRAY, "sh", "-ec", _RESERVATION)
+        return "No SPC-3 Reservation holder" in state or f"{_INITIATOR}:{node}" in state
 
 
 @dataclass(frozen=True)
-class Replicated:
+class Replicated(Disk):
     """A logical volume on each server, below a DRBD resource."""
 
     group: str
@@ -157,3 +192,24 @@ class Replicated:
 
     def _state(self, cluster: Cluster, node: str) -> str:
         return cluster.run(node, "cat", "/proc/drbd").stdout
+
+
+@dataclass(frozen=True)
+class Standby(Disk):
+    """The root disk of each server, between which PostgreSQL replicates."""
+
+    pair: Pair
+
+    def rejoin(self, cluster: Cluster, node: str) -> None:
+        """Give a former primary a new copy, if its recipe needs that."""
+        if self.pair is PGSQL:
+            self.pair.follow(cluster, "Copy the primary", node)
+
+    def is_ready(self, cluster: Cluster, node: str) -> bool:
+        """Return whether the node is the primary, or its synchronous standby and may take over."""
+        query = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'"
+
+        def replicates(primary: str) -> bool:
+            return cluster.run(primary, *psql(self.pair.port, query)).stdout.strip() == "1"
+
+        return replicates(node) or (self.pair.can_take_over(cluster, node) and replicates(PEER[node]))

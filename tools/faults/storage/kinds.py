@@ -6,16 +6,20 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Final
 
-from faults.storage.disks import Iscsi, Replicated
+from faults.storage import guest_clock
+from faults.storage.disks import SERVERS, Iscsi, Replicated, Standby
 from faults.storage.recipes import Recipe
 from faults.storage.testbed import Testbed
 from harness.cluster import NODES
+from synod.lab import fence
 from synod.lab.process import LabError
 
 _CLUSTER_NETWORK: Final = 0
 _STORAGE_NETWORK: Final = 1
 _EFFECT_SEC: Final = 12.0
 """Longer than the default lease, during which a node that is cut off may still acknowledge writes."""
+_OUTAGE_SEC: Final = 30.0
+"""Twice the time after which a watchdog would have reset a node."""
 _ALONE_SEC: Final = 3.0
 """How long a primary writes without its peer before it dies."""
 
@@ -37,16 +41,42 @@ class Kind:
 
 
 def _is_replicated(recipe: Recipe) -> bool:
-    return isinstance(recipe.disk, Replicated)
+    return isinstance(recipe.disk, Replicated | Standby)
+
+
+def _moves_a_mount(recipe: Recipe) -> bool:
+    return bool(recipe.directory) and not recipe.waits_for_return
 
 
 def _can_hang_alone(recipe: Recipe) -> bool:
-    return not (recipe.waits_for_return or (isinstance(recipe.disk, Iscsi) and recipe.disk.has_reservations))
+    return _moves_a_mount(recipe) and not (isinstance(recipe.disk, Iscsi) and recipe.disk.has_reservations)
 
 
 def _pause(bed: Testbed, node: str) -> None:
     """The kernel continues in the repair. Its clock counts the pause."""
     bed.lasting.enter_context(bed.cluster.paused([node]))
+
+
+def _pause_with_clock(bed: Testbed, node: str) -> None:
+    """The kernel continues as if its lease were still valid."""
+    _pause(bed, node)
+    bed.lasting.enter_context(guest_clock.stopped(bed.cluster, node))
+
+
+def _pause_with_failing_device(bed: Testbed, node: str) -> None:
+    """The device passes its checks, and is out of order when it is needed."""
+    cluster = bed.cluster
+    fence.install(cluster.lab)
+    bed.outlasting.callback(fence.set_fault, cluster.lab.name, None)
+    bed.outlasting.callback(cluster.everywhere, "sh", "-ec", 'rm "$0"; sync -f /', fence.DEVICE)
+    cluster.wait_devices()
+    cluster.everywhere("sync")
+    fence.set_fault(cluster.lab.name, fence.Fault.FAIL)
+    _pause_with_clock(bed, node)
+
+
+def _paused(name: str, inject: Callable[[Testbed, str], None]) -> Kind:
+    return Kind(name=name, inject=inject, effect_sec=0, applies_to=lambda one: one.is_virtual, is_pause=True)
 
 
 def _cut_all(bed: Testbed, _node: str) -> None:
@@ -71,8 +101,14 @@ def _cut_both(bed: Testbed, node: str) -> None:
     _partition(bed, node)
 
 
-def _cut_storage_then_power(bed: Testbed, node: str) -> None:
-    _cut_storage(bed, node)
+def _cut_link(bed: Testbed, _node: str) -> None:
+    """Both servers still reach the witness. PostgreSQL replicates through the cluster's network."""
+    is_standby = isinstance(bed.recipe.disk, Standby)
+    bed.cluster.lab.cut(*SERVERS, only=_CLUSTER_NETWORK if is_standby else _STORAGE_NETWORK)
+
+
+def _cut_link_then_power(bed: Testbed, node: str) -> None:
+    _cut_link(bed, node)
     if not (bed.serves() and bed.serves(after=_ALONE_SEC)) or bed.server() != node:
         raise LabError(f"{node} did not continue without its replication link")
     bed.cluster.cut_power(node)
@@ -105,29 +141,42 @@ KINDS: Final = (
         applies_to=lambda _: True,
     ),
     Kind(name="partition", inject=_partition),
-    Kind(name="storage-network", inject=_cut_storage),
-    Kind(name="both-networks", inject=_cut_both),
+    Kind(name="storage-network", inject=_cut_storage, applies_to=_moves_a_mount),
+    Kind(name="both-networks", inject=_cut_both, applies_to=_moves_a_mount),
+    Kind(name="link", inject=_cut_link, applies_to=lambda one: isinstance(one.disk, Standby)),
     Kind(
         name="link-then-power",
-        inject=_cut_storage_then_power,
+        inject=_cut_link_then_power,
         effect_sec=0,
         leaves_current_copy=False,
         applies_to=_is_replicated,
     ),
-    Kind(name="vanished-disk", inject=lambda bed, node: bed.recipe.disk.remove(bed.cluster, node)),
+    Kind(
+        name="vanished-disk",
+        inject=lambda bed, node: bed.recipe.disk.remove(bed.cluster, node),
+        applies_to=_moves_a_mount,
+    ),
     Kind(
         name="hung-disk",
         inject=lambda bed, node: bed.recipe.disk.hang(bed.cluster, node),
         applies_to=_can_hang_alone,
     ),
-    Kind(name="reboot", inject=_reboot, effect_sec=0),
-    Kind(name="power-all", inject=_cycle_all, effect_sec=0),
-    Kind(name="paused", inject=_pause, effect_sec=0, applies_to=lambda one: one.is_virtual, is_pause=True),
+    Kind(
+        name="reboot",
+        inject=_reboot,
+        effect_sec=0,
+        applies_to=lambda one: one.is_local or not one.waits_for_return,
+    ),
+    Kind(name="power-all", inject=_cycle_all, effect_sec=0, applies_to=_moves_a_mount),
+    _paused("paused", _pause),
+    _paused("paused-clock", _pause_with_clock),
+    _paused("paused-failing-device", _pause_with_failing_device),
     Kind(
         name="whole-network",
         inject=_cut_all,
+        effect_sec=_OUTAGE_SEC,
         leaves_current_copy=False,
-        applies_to=lambda one: one.is_virtual and not one.waits_for_return,
+        applies_to=lambda one: one.is_local or (one.is_virtual and _moves_a_mount(one)),
         is_outage=True,
     ),
 )

@@ -41,7 +41,14 @@ class Mutation:
         (path,) = (self.file.replace(old, new, 1) for old, new in _INSTALLED.items() if old in self.file)
         text = self.edit(cluster.run(node, "cat", path).stdout)
         cluster.ok(node, "sh", "-ec", 'cat >"$1"; sync "$1"', "sh", path, stdin=text)
-        cluster.ok(node, "systemctl", "try-restart", "synod.service", "synod-watchdog.service")
+        cluster.ok(
+            node,
+            "systemctl",
+            "try-restart",
+            "synod.service",
+            "synod-watchdog.service",
+            "synod-disks.service",
+        )
 
 
 MUTATIONS: Final = (
@@ -51,6 +58,13 @@ MUTATIONS: Final = (
         lines={r"return record.get\(in_use.PROBLEM\) .* (if is_mount\(unit\) .*)": r'return "" \2'},
         recipes="nfs",
         kinds="partition",
+    ),
+    Mutation(
+        name="reservation",
+        file="src/synod/early/disks/reservation.py",
+        lines={"must_register = are_paths_new": "return key"},
+        recipes="iscsi-lvm+reserved",
+        kinds="paused-clock",
     ),
     Mutation(
         name="real-proof",

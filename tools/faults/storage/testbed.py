@@ -6,14 +6,16 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import compress
 from pathlib import Path
 from typing import Final
 
+from faults.storage import guest_clock
 from faults.storage.disks import ARRAY, SERVERS
 from faults.storage.mutations import Mutation
 from faults.storage.recipes import NFS_CLIENT, Program, Recipe
 from harness import packages
-from harness.cluster import NODES, Cluster, at_once, boot, clock
+from harness.cluster import NODES, Cluster, archive, at_once, boot, clock
 from harness.examples.document import COPY, following, for_lab, read_blocks
 from harness.examples.pairs import EXAMPLES
 from harness.examples.writer import Writer
@@ -27,8 +29,6 @@ BACK_SEC: Final = 180.0
 _ANSWER_SEC: Final = 5.0
 _POLL_SEC: Final = 0.25
 _EVERY_TRIAL: Final = ("Switch over", "Stop")
-# The kernel has this directory for as long as any namespace has the file system. The root is on a ubd disk.
-_MOUNTED: Final = "ls /sys/fs/ext4 /sys/fs/xfs 2>/dev/null | grep -E '^(sd|dm-|drbd)' || true"
 
 
 @dataclass(frozen=True)
@@ -42,10 +42,12 @@ class Testbed:
     """The output of the recipe's contender."""
     lasting: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     """The faults that the repair has to end."""
+    outlasting: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
+    """Those that end only when all nodes are back."""
 
     def follow(self, section: str) -> None:
         """Run the commands of a section of the README."""
-        _follow(self.cluster, self.recipe.example, section)
+        _follow(self.cluster, self.recipe.sections[section], self.recipe.example)
 
     def serves(self, *, after: float = 0, within: float = BACK_SEC) -> bool:
         """Wait for the acknowledgement of a write that begins ``after`` from now; return whether it came."""
@@ -57,14 +59,19 @@ class Testbed:
         self.cluster.wait(condition, what, BACK_SEC, poll=_POLL_SEC)
 
     def has_file_system(self, node: str) -> bool | None:
-        """Return whether a node's kernel has the file system; None if the node is on and does not answer."""
+        """Return whether a node's kernel has the file system, or its PostgreSQL is a primary.
+
+        None stands for a node that is on and does not answer.
+        """
         with contextlib.suppress(SynodError):
-            return bool(self.cluster.lab.exec(node, ("sh", "-c", _MOUNTED), timeout=_ANSWER_SEC).stdout)
+            done = self.cluster.lab.exec(node, self.recipe.probe, timeout=_ANSWER_SEC, check=False)
+            if done.stdout or self.cluster.lab.is_on(node):
+                return bool(done.stdout)
         return None if self.cluster.lab.is_on(node) else False
 
     def server(self) -> str:
         """Return the node that has the file system; raise LabError unless there is exactly one."""
-        found = [node for node in SERVERS if self.has_file_system(node)]
+        found = list(compress(SERVERS, at_once(self.has_file_system, SERVERS)))
         if len(found) != 1:
             raise LabError(f"the file system is mounted on {' and '.join(found) or 'no node'}")
         return found[0]
@@ -81,16 +88,21 @@ class Testbed:
     def wait_redundant(self) -> None:
         """Wait until both servers could take the data over."""
         disk = self.recipe.disk
-        for node in SERVERS:
-            self.require(lambda node=node: disk.is_ready(self.cluster, node), f"{node} has a current disk")
+
+        def wait(node: str) -> None:
+            self.require(lambda: disk.is_ready(self.cluster, node), f"{node} has a current disk")
+
+        at_once(wait, SERVERS)
 
 
 @contextlib.contextmanager
 def installed(recipe: Recipe, deb: Path, mutation: Mutation | None = None) -> Iterator[Testbed]:
     """Boot a lab with the default settings and no fence device, and start the recipe and its clients."""
     enabled, disabled = packages.only_daemons(*recipe.daemons), packages.only_daemons()
+    if recipe.is_virtual:
+        enabled += f"\n{guest_clock.setup()}"
     setup = f"case $1 in {'|'.join(SERVERS)})\n{enabled}\n;; *)\n{disabled}\n;; esac"
-    options = {"release": "trixie", "deb": deb, "packages": packages.STORAGE, "setup": setup}
+    options = {"release": "trixie", "deb": deb, "packages": recipe.image, "setup": setup}
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(boot(f"disk{os.getpid()}", recipe.nodes, kernel=True, **options))
         cluster.wait_sec = BACK_SEC
@@ -113,8 +125,7 @@ def _install(bed: Testbed, mutation: Mutation | None) -> None:
     texts = {for_lab(f"{COPY}/{path.relative_to(EXAMPLES)}"): for_lab(path.read_text()) for path in files}
 
     def copy(node: str) -> None:
-        for path, text in texts.items():
-            cluster.lab.write(node, path, text)
+        cluster.ok(node, "sh", "-ec", 'mkdir -p "$0"; tar -xmP', f"{COPY}/{name}", stdin=archive(texts))
         if mutation and node in NODES:
             mutation.apply(cluster, node)
 
@@ -122,24 +133,25 @@ def _install(bed: Testbed, mutation: Mutation | None) -> None:
     bed.recipe.disk.provide(cluster)
     if not bed.recipe.is_virtual:
         cluster.pretend_physical()
-    _follow(cluster, ".", "The cluster")
+    _follow(cluster, read_blocks(EXAMPLES / "README.md")["The cluster"], name)
     bed.require(lambda: len(cluster.status().get("voters", ())) == len(NODES), "all nodes vote")
-    for section in read_blocks(EXAMPLES / name / "README.md"):
+    for section in bed.recipe.sections:
         if section in _EVERY_TRIAL:
             break
         bed.follow(section)
     if bed.recipe.prepare:
         cluster.ok(bed.server(), *bed.recipe.prepare)
     cluster.everywhere("sync")
-    for node in SERVERS:
+    if bed.recipe.own_readme:  # an empty annotation leaves the package's settings, of which verify warns
+        return
+    reports = at_once(lambda node: cluster.ok(node, "synodctl", "verify").splitlines(), SERVERS)
+    for node, lines in zip(SERVERS, reports, strict=True):
         # The nodes of the lab are virtual machines, and lack fence devices so that the watchdog is tested.
-        lines = cluster.ok(node, "synodctl", "verify").splitlines()
         if warnings := [line for line in lines if "warning:" in line and "pausable-node" not in line]:
             raise LabError(f"examples/{name} on {node}: {warnings[0]}")
 
 
-def _follow(cluster: Cluster, example: str, section: str) -> None:
-    blocks = read_blocks(EXAMPLES / example / "README.md")[section]
+def _follow(cluster: Cluster, blocks: list[str], example: str) -> None:
     blocks = [block.replace(" client# ", f" {ARRAY},{NFS_CLIENT}# ") for block in blocks]
     with following(cluster, blocks, f"{COPY}/{example}") as run_next:
         for _ in blocks:

@@ -5,6 +5,8 @@ A good trial leaves the cluster as it found it, so that the next one can use the
 tells Synod of a fault or of its repair.
 """
 
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from faults.storage.disks import SERVERS
@@ -13,6 +15,7 @@ from faults.storage.testbed import BACK_SEC, Testbed
 from faults.storage.verdict import Trial, longest_pause, missing
 from harness.cluster import at_once, clock
 from synod.base.errors import SynodError
+from synod.base.usec import USEC_PER_SEC
 from synod.lab.process import LabError
 
 _WRITE_SEC: Final = 2.0
@@ -26,21 +29,24 @@ _JOB_UNIT: Final = "private-namespace.service"
 
 def play(bed: Testbed, kind: Kind, *, has_namespace: bool) -> Trial:
     """Play a trial. A step that fails ends it, and is recorded as its error."""
+    recipe = bed.recipe
     trial = Trial(
-        recipe=bed.recipe.name,
+        recipe=recipe.name,
         kind=kind.name,
-        has_namespace=has_namespace,
-        leaves_current_copy=kind.leaves_current_copy and not bed.recipe.waits_for_return,
+        has_namespace=has_namespace and bool(recipe.directory),
+        leaves_current_copy=(kind.leaves_current_copy and not recipe.waits_for_return)
+        or (kind.is_outage and recipe.is_local),
         is_pause=kind.is_pause,
     )
     begin = clock()
     try:
-        victim = _prepare(bed, has_namespace=has_namespace)
+        victim = _prepare(bed, has_namespace=trial.has_namespace)
         _inject(bed, kind, victim, trial)
         _repair(bed, victim, trial)
         _check(bed, trial)
     except SynodError as error:
         trial.error = str(error)
+    trial.duration_sec = (clock() - begin) / USEC_PER_SEC
     trial.acknowledged = sum(write.end >= begin for write in bed.writer.writes())
     trial.lock_grants = bed.count_answers("granted")
     return trial
@@ -74,7 +80,7 @@ def _inject(bed: Testbed, kind: Kind, victim: str, trial: Trial) -> None:
     asked = [node for node in SERVERS if not (kind.is_pause and node == victim)]
     answers = dict(zip(asked, at_once(bed.has_file_system, asked), strict=True))
     trial.mounted_on = [node for node, answer in answers.items() if answer]
-    if kind.is_pause and bed.recipe.waits_for_return:  # its kernel has it too, and the disk accepts both
+    if kind.is_pause and bed.recipe.disk.is_open_to(bed.cluster, victim):  # its kernel has it too
         trial.mounted_on = sorted((*trial.mounted_on, victim))
     trial.silent = [node for node, answer in answers.items() if answer is None]
     trial.serves_during = bed.serves(after=_WRITE_SEC)
@@ -82,37 +88,64 @@ def _inject(bed: Testbed, kind: Kind, victim: str, trial: Trial) -> None:
 
 
 def _repair(bed: Testbed, victim: str, trial: Trial) -> None:
+    cluster = bed.cluster
+
+    def is_back() -> bool:
+        """A node that was paused may reset itself at any moment until it is online again."""
+        with suppress(LabError):
+            cluster.power_on([node for node in cluster.members if not cluster.lab.is_on(node)])
+            return cluster.is_settled()
+        return False
+
+    cluster.lab.heal()
+    if not trial.is_pause:
+        bed.recipe.disk.restore(cluster, victim)
     bed.lasting.close()
-    if trial.is_pause:  # its clock has counted the pause
-        bed.require(lambda: not bed.cluster.lab.is_on(victim), f"{victim} has reset itself")
-    bed.cluster.lab.heal()
-    bed.recipe.disk.restore(bed.cluster, victim)
-    bed.cluster.power_on()
-    bed.cluster.settle()
+    if trial.is_pause:
+        bed.require(is_back, "all nodes are online")
+    else:
+        cluster.power_on([node for node in cluster.members if not cluster.lab.is_on(node)])
+        cluster.settle()
+    bed.outlasting.close()
     trial.serves_after = bed.serves(after=_WRITE_SEC)
+    if trial.serves_after and bed.server() != victim:
+        bed.recipe.disk.rejoin(cluster, victim)
 
 
 def _check(bed: Testbed, trial: Trial) -> None:
-    """Stop the service, so that the checker can run, and so that the data comes from the disk afterwards."""
-    recipe, cluster = bed.recipe, bed.cluster
+    recipe = bed.recipe
     if trial.serves_after and not trial.lost:  # copies that have diverged never become equal
         bed.wait_redundant()
     nodes = recipe.checker_nodes or (bed.server(),)
-    bed.follow("Stop")
-    trial.left_on = [node for node in SERVERS if bed.has_file_system(node) is not False]
-    at_once(lambda node: cluster.systemctl(node, "stop", _JOB_UNIT), SERVERS)
-    results = at_once(lambda node: cluster.run(node, "sh", "-ec", f"exec 2>&1; {recipe.checker}"), nodes)
-    trial.damage = " ".join(
-        f"status {done.returncode}: {' '.join(done.stdout.split())}" for done in results if done.returncode
-    )
-    bed.follow("Start")
-    if not bed.serves():
-        raise LabError("the service acknowledges nothing after a stop and a start")
+    if recipe.directory:
+        _check_stopped(bed, nodes, trial)
+    else:
+        trial.damage = _damage(bed, nodes)
     _compare(bed, trial)
     trial.is_compared = True
     if recipe.contender:
         before = bed.count_answers("refused")
         bed.require(lambda: bed.count_answers("refused") > before, "the second client is refused the lock")
+
+
+def _check_stopped(bed: Testbed, nodes: Sequence[str], trial: Trial) -> None:
+    """Stop the service, so that the checker can run, and so that the data comes from the disk afterwards."""
+    bed.follow("Stop")
+    answers = zip(SERVERS, at_once(bed.has_file_system, SERVERS), strict=True)
+    trial.left_on = [node for node, answer in answers if answer is not False]
+    at_once(lambda node: bed.cluster.systemctl(node, "stop", _JOB_UNIT), SERVERS)
+    trial.damage = _damage(bed, nodes)
+    bed.follow("Start")
+    if not bed.serves():
+        raise LabError("the service acknowledges nothing after a stop and a start")
+
+
+def _damage(bed: Testbed, nodes: Sequence[str]) -> str:
+    script = f"exec 2>&1; {bed.recipe.checker}"
+    results = at_once(lambda node: bed.cluster.run(node, "sh", "-ec", script), nodes)
+    return " ".join(
+        f"status {done.returncode}: {' '.join(done.stdout.split())}" for done in results if done.returncode
+    )
 
 
 def _compare(bed: Testbed, trial: Trial) -> None:

@@ -46,6 +46,7 @@ class Trial:
     """The complaint of the file system's checker; empty if it had none."""
     lock_grants: int = 0
     """How often a second client got the lock that the first one holds."""
+    duration_sec: float = 0.0
     error: str = ""
     """Why the trial could not be played to its end."""
 

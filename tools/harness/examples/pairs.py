@@ -16,9 +16,14 @@ from harness.examples.document import COPY, copy_examples, following, read_block
 EXAMPLES: Final = Path(__file__).parents[3] / "examples"
 PEER: Final = {"node1": "node2", "node2": "node1"}
 """The nodes with a server, each with the other one."""
-_TABLE: Final = """CREATE USER client PASSWORD 'secret';
+TABLE: Final = """CREATE USER client PASSWORD 'secret';
 CREATE TABLE numbers (key text, number int);
 GRANT ALL ON numbers TO client"""
+
+
+def psql(port: int, query: str) -> tuple[str, ...]:
+    """Return the command that prints the bare result of a query to a node's own server."""
+    return ("runuser", "-u", "postgres", "--", "psql", "-XAt", "-p", str(port), "-c", query)
 
 
 @dataclass(frozen=True)
@@ -52,7 +57,7 @@ class Pair:
 
     def create_table(self, cluster: Cluster, primary: str) -> None:
         """Create the user and the table that client.py needs in PostgreSQL."""
-        cluster.ok(primary, "runuser", "-u", "postgres", "--", "psql", "-p", str(self.port), "-c", _TABLE)
+        cluster.ok(primary, *psql(self.port, TABLE))
 
     def url(self, host: str = "") -> str:
         """Return the URL of the floating address, or that of the server with the IP address ``host``.

@@ -5,17 +5,25 @@ import ast
 
 import pytest
 
-from faults.storage.__main__ import schedule
+from faults.storage.__main__ import planned, schedule
 from faults.storage.kinds import KINDS
 from faults.storage.mutations import MUTATIONS, Mutation
 from faults.storage.recipes import RECIPES, Recipe
 from harness.command import select
-from harness.examples.document import read_blocks
 from synod.base.errors import UsageError
 from tests.paths import ROOT
 
 
-def test_by_default_each_fault_is_played_with_and_without_a_private_namespace() -> None:
+def test_the_plan_has_each_recipe_and_each_kind_and_only_faults_that_apply() -> None:
+    steps = planned()
+    assert {step.recipe.name for step in steps} == {recipe.name for recipe in RECIPES}
+    assert {step.kind for step in steps} == set(KINDS)
+    assert [step for step in steps if not step.kind.applies_to(step.recipe)] == []
+    assert len(steps) >= 60
+    assert sum(step.kind.is_pause for step in steps) >= 20
+
+
+def test_two_rounds_play_each_fault_with_and_without_a_private_namespace() -> None:
     steps = [
         (step.recipe.name, step.kind.name, step.has_namespace) for step in schedule(RECIPES, KINDS, None)
     ]
@@ -24,6 +32,8 @@ def test_by_default_each_fault_is_played_with_and_without_a_private_namespace() 
     assert {recipe for recipe, kind, _ in steps if kind == "link-then-power"} == {
         "mariadb-drbd",
         "redis-drbd",
+        "postgresql-pair",
+        "postgresql-ocf",
     }
 
 
@@ -39,8 +49,7 @@ def test_a_selection_without_a_trial_is_refused() -> None:
 
 @pytest.mark.parametrize("recipe", RECIPES, ids=lambda recipe: recipe.name)
 def test_a_readme_has_the_sections_that_a_trial_repeats(recipe: Recipe) -> None:
-    sections = read_blocks(ROOT / "examples" / recipe.example / "README.md")
-    assert {"Start", "Switch over", "Stop"} <= set(sections)
+    assert ({"Start"} if recipe.is_local else {"Start", "Switch over", "Stop"}) <= set(recipe.sections)
 
 
 @pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.name)
