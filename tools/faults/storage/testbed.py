@@ -142,7 +142,7 @@ def _install(bed: Testbed, mutation: Mutation | None) -> None:
     if bed.recipe.prepare:
         cluster.ok(bed.server(), *bed.recipe.prepare)
     cluster.everywhere("sync")
-    if bed.recipe.own_readme:  # an empty annotation leaves the package's settings, of which verify warns
+    if not bed.recipe.directory:  # verify warns of the stop timeouts of PostgreSQL, which these recipes keep
         return
     reports = at_once(lambda node: cluster.ok(node, "synodctl", "verify").splitlines(), SERVERS)
     for node, lines in zip(SERVERS, reports, strict=True):
