@@ -237,7 +237,9 @@ class Components:
             view, self.lease, self.lease_need, self.exclusive, watchdog_deadline
         )
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
-        self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
+        self.stop_failures: Final = StopFailures(
+            view, self.lease, self.watchdog.forced_stops.freezing, self.proposals, lambda: log_core.voters
+        )
         self.alarms: Final = LocalAlarms(
             view, self.proposals, self.stop_failures, self.drift, self.exclusive
         )
@@ -356,6 +358,7 @@ class Components:
             (self.pending_starts, self.pending_starts.tick),
             (self.replica, self.replica.tick),
             (self.watchdog.forced_stops, self.watchdog.forced_stops.tick),
+            (self.watchdog.forced_stops.freezing, self.watchdog.forced_stops.freezing.tick),
             (self.pause, self.pause.tick),
             (self.roles, self.roles.tick),
             (self.delays, self.delays.tick),

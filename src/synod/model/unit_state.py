@@ -87,6 +87,10 @@ class LocalUnit:
     """For an address that is not down: whether its run has ended, and no interface has the address."""
     is_frozen: bool = False
     """Whether ``systemctl freeze`` has suspended the unit's processes. It stays active."""
+    is_inert: bool = False
+    """Whether the agent has frozen the service, or found that it only provides a block device."""
+    has_only_parts: bool = False
+    """Whether the unit itself is down and has no process, whatever its parts do."""
 
     @property
     def is_unclear(self) -> bool:
@@ -159,7 +163,9 @@ def with_parts(unit: LocalUnit, parts: tuple[LocalUnit, ...], *, is_umbrella: bo
     is_over = is_umbrella and unit.is_up and all(part.is_down and not part.job for part in parts)
     failed = next((part.unit for part in parts if is_over and part.active == "failed"), "")
     is_populated = unit.is_populated or (unit.is_down and not all(part.is_still for part in parts))
-    return replace(unit, parts=parts, is_populated=is_populated, failed_part=failed)
+    return replace(
+        unit, parts=parts, is_populated=is_populated, failed_part=failed, has_only_parts=unit.is_still
+    )
 
 
 def watched_mounts(parts: Collection[UnitName], owners: Container[UnitName]) -> list[UnitName]:

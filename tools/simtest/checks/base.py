@@ -21,7 +21,7 @@ from synod.model.encoding import decode_command
 from synod.model.placement import Share
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.unit_state import DOWN_STATES, hold_of, may_have_disk
+from synod.model.unit_state import DOWN_STATES, hold_of, is_mount, may_have_disk
 from synod.sim.clock import Clock
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import UnitFile, gates_of
@@ -56,6 +56,12 @@ def was_paused(machine: Machine) -> bool:
 def may_outlast_lease(machine: Machine, unit: UnitName) -> bool:
     """Whether a pause excuses a second copy of a unit. For data, the disk must (docs/safety.md, 3.5)."""
     return was_paused(machine) and (not may_have_disk(unit) or machine.storage.has_one_writer(unit))
+
+
+def can_act(machine: Machine, unit: UnitName) -> bool:
+    """Whether what is left of a unit could disturb a successor (docs/safety.md, 3.23)."""
+    is_shut_out = is_mount(unit) and machine.storage.has_one_writer(unit)
+    return machine.services.is_in_use(unit) and not (machine.services.is_inert(unit) or is_shut_out)
 
 
 def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:
@@ -102,6 +108,7 @@ class CopiesChecker(Checker):
             for name, other in self._machines.items()
             if other.is_on and not other.is_forged and other.services.is_populated(unit)
         ]
+        copies = [name for name in copies if name == machine.name or can_act(self._machines[name], unit)]
         copies = [name for name in copies if not may_outlast_lease(self._machines[name], unit)]
         # With MoveMode=start-first, each instance may run on two nodes while it moves.
         if len(copies) > spec.instances * (2 if spec.starts_first else 1):

@@ -9,11 +9,11 @@ Desired states (docs/safety.md, section 6): every stop was requested by a user, 
 newer request.
 """
 
-from simtest.checks.base import Checker, LogChecker, Machines, may_outlast_lease
+from simtest.checks.base import Checker, LogChecker, Machines, can_act, may_outlast_lease
 from simtest.core.violation import ViolationError
 from synod.base.ids import NodeName, UnitName
 from synod.engine.fencing.lease import LeaseTiming
-from synod.engine.protocol.effects import Effect, WriteLease
+from synod.engine.protocol.effects import Effect, SetWatchdog, ThawUnit, WriteLease
 from synod.log.protocol.entries import ReqId
 from synod.model.anchors import AnchorGrants
 from synod.model.commands import (
@@ -96,6 +96,9 @@ class GrantChecker(Checker):
         """Apply and check the entries that were committed in this step."""
         if machine.name in self._unfinished and any(isinstance(one, WriteLease) for one in effects):
             del self._unfinished[machine.name]
+        for at, one in enumerate(effects):
+            if isinstance(one, ThawUnit) and not one.kills and machine.services.is_in_use(one.unit):
+                self._check_thaw(machine, one.unit, effects[:at])
         for entry in self._log.committed[self._applied :]:
             self._applied += 1
             if entry.req is None or entry.req in self._known:
@@ -131,6 +134,13 @@ class GrantChecker(Checker):
             self._check_conflicts(unit)
             if self._is_leased(machine, unit):
                 self._check_watchdog(machine, f"{unit} starts")
+
+    def _check_thaw(self, machine: Machine, unit: UnitName, before: tuple[Effect, ...]) -> None:
+        if unit in self.state.rows and self.state.rows[unit].grant_on(machine.name) is None:
+            raise ViolationError(f"I2 grant: {unit} is thawed on {machine.name} without a grant")
+        is_being_armed = any(isinstance(one, SetWatchdog) and one.until for one in before)
+        if self._is_leased(machine, unit) and not is_being_armed:
+            self._check_watchdog(machine, f"{unit} is thawed")
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Record a stop for the lease whose required stop command has failed."""
@@ -169,7 +179,7 @@ class GrantChecker(Checker):
         running = [
             name
             for name, machine in self._machines.items()
-            if machine.is_on and not machine.is_forged and machine.services.is_in_use(unit)
+            if machine.is_on and not machine.is_forged and can_act(machine, unit)
         ]
         granted = [grant.node for grant in row.grants.values()]
         # The cluster is not responsible for pre-existing instances, for instances on nodes without the
@@ -256,7 +266,7 @@ class GrantChecker(Checker):
         for unit in machine.specs:
             is_open = GRANT + unit in machine.run and LEASE in machine.run
             is_in_question = machine.is_on and self._is_leased(machine, unit)
-            if is_in_question and (is_open or machine.services.is_in_use(unit)):
+            if is_in_question and (is_open or can_act(machine, unit)):
                 return True
         return False
 

@@ -13,13 +13,14 @@ from typing import Final, TypeVar
 
 from synod.agent.local.address_stops import AddressStops
 from synod.agent.local.clock import from_monotonic
+from synod.agent.local.freezer import Freezer
 from synod.agent.local.parts import Parts
 from synod.agent.local.timers import read_timer
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.config.ocf import is_resource, is_role
-from synod.engine.protocol.effects import FollowStop, ReadTimeout, RefreshUnit, RunJob
+from synod.engine.protocol.effects import FollowStop, ReadTimeout, RefreshUnit, RunJob, ThawUnit
 from synod.engine.protocol.events import (
     Event,
     JobDone,
@@ -131,6 +132,7 @@ class JobRunner:
         self._rereading: dict[UnitName, None] = {}
         """The units that were reported as unclear, until a later read has been reported."""
         self._killing: dict[UnitName, None] = {}
+        self._freezer: Final = Freezer(manager)
         self._address_stops: Final = AddressStops(manager, self._report_last)
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """The units that are kept loaded, each with an event that is set after the unit's next job."""
@@ -161,17 +163,29 @@ class JobRunner:
     async def _read_timer(self, unit: UnitName) -> None:
         self._feed(await read_timer(self._manager, unit))
 
-    def kill(self, unit: UnitName) -> None:
+    def kill(self, unit: UnitName, *, may_freeze: bool = False) -> None:
         """Execute KillUnit in the background, unless PID 1 has yet to answer the last for this unit."""
         if not self._address_stops.kill(unit) and unit not in self._killing:
             self._killing[unit] = None
-            spawn(self._kill(unit))
+            spawn(self._kill(unit, may_freeze=may_freeze))
 
-    async def _kill(self, unit: UnitName) -> None:
+    async def _kill(self, unit: UnitName, *, may_freeze: bool) -> None:
         with contextlib.suppress(SynodError):  # the caller repeats the kill while the unit has processes
-            if may_kill(await self._manager.properties(unit)):
+            properties = await self._manager.properties(unit)
+            if may_freeze and await self._freezer.freeze(unit, properties):
+                self._report_with_owners(unit)
+            elif may_kill(properties):
                 await self._manager.kill_unit(unit)
         del self._killing[unit]
+
+    def thaw(self, effect: ThawUnit) -> None:
+        """Execute ThawUnit, and report the unit after this step."""
+        self._freezer.thaw(effect.unit, kills=effect.kills)
+        asyncio.get_running_loop().call_soon(self._report_with_owners, effect.unit)
+
+    def _report_with_owners(self, unit: UnitName) -> None:
+        self._report_last(unit)
+        self._report_owners(unit)
 
     def kill_lock_holders(self) -> None:
         """Execute KillLockHolders in the background, unless the last is still running."""
@@ -320,6 +334,8 @@ class JobRunner:
         unit = local_unit(state)
         if not unit.is_down and self._address_stops.is_releasable(unit.unit):
             unit = replace(unit, is_releasable=True, is_released=self._address_stops.is_released(unit.unit))
+        if not unit.is_still and self._freezer.is_inert(state):
+            unit = replace(unit, is_inert=True)
         return replace(unit, is_batch=True) if unit.unit in self.batch_units else unit
 
     def _with_parts(self, unit: LocalUnit) -> LocalUnit:

@@ -100,7 +100,9 @@ class Executor:
             case effects.ReadTimeout():
                 self._jobs.read_timeout(effect)
             case effects.KillUnit(unit=unit):
-                self._jobs.kill(unit)
+                self._jobs.kill(unit, may_freeze=effect.may_freeze)
+            case effects.ThawUnit():
+                self._jobs.thaw(effect)
             case effects.SendToSite(site=site, data=data):
                 self._site_links.send(site, data)
             case effects.KillLockHolders():

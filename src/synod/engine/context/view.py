@@ -118,6 +118,9 @@ class NodeView:
         self.stop_failed: Mapping[UnitName, None] = {}
         self.enforced_locks: Mapping[int, LockRequest] = {}
         self.overdue: Mapping[UnitName, None] = {}
+        self.inert: Mapping[UnitName, None] = {}
+        self.frozen_units: Final[dict[UnitName, None]] = {}
+        """The units and parts that were last observed with ``is_inert``."""
         self.anchored: Mapping[UnitName, Epoch] = {}
         self.ticket_deadlines: Mapping[UnitName, object] = {}
         self.unleased: Mapping[UnitName, None] = {}
@@ -186,6 +189,10 @@ class NodeView:
             self._live.pop(unit.unit, None)
         else:
             self._live[unit.unit] = None
+        if unit.is_inert:
+            self.frozen_units[unit.unit] = None
+        else:
+            self.frozen_units.pop(unit.unit, None)
         if unit.job == "stop":
             self._stopping[unit.unit] = None
         else:
@@ -265,6 +272,10 @@ class NodeView:
         self.anchored = units
 
     # Owned by fencing/forced_stop.py
+
+    def share_inert(self, units: Mapping[UnitName, None]) -> None:
+        """Keep a reference to the units that have not stopped for the lease, and need no reset."""
+        self.inert = units
 
     def share_overdue(self, units: Mapping[UnitName, None]) -> None:
         """Publish the units that had not stopped at the lease's kill age, and have not stopped since."""
@@ -608,6 +619,11 @@ class NodeView:
     def observed(self, unit: UnitName) -> LocalUnit:
         """Return the unit as PID 1 last reported it."""
         return self._observed.get(unit) or _unobserved(unit)
+
+    def owner_of(self, unit: UnitName) -> UnitName:
+        """Return the unit of which this one is a part, or else the unit itself."""
+        observed = () if unit in self.specs else self._observed.values()
+        return next((seen.unit for seen in observed if any(one.unit == unit for one in seen.parts)), unit)
 
     def may_be_starting(self, unit: UnitName) -> bool:
         """Whether a unit that was observed to be down may be starting by now."""

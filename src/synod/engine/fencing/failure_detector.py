@@ -15,6 +15,7 @@ than a heartbeat timeout; it is not a reset of the machine. The leader declares 
 3. The node has a watchdog and its lease has expired. Its exclusive units have then stopped, even if peers
    are still connected to it. To avoid this case, a leader that cannot reach a node transfers the leadership
    to a voter that can. Only this case applies to a node that shuts down and still has exclusive units.
+   After an outage of the whole network, a node with a reserved disk first gets the time to reconnect.
 
 In the first two cases, the leader waits:
 
@@ -59,6 +60,7 @@ from synod.engine.protocol.events import NodeStalled
 from synod.engine.protocol.messages import Reachability, RouteLost
 from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, Proof, SetNode
+from synod.model.disk_rules import is_reserved
 from synod.model.rows import NodeRow
 
 RESET_USEC: Final = Usec(3 * USEC_PER_SEC)
@@ -157,6 +159,7 @@ class FailureDetector:
         for name in self._losses:
             if name in nodes and nodes[name].state is NodeState.ONLINE:
                 deadlines += self.deadlines(name)
+        deadlines += map(self._reconnected_by, self._current_scan().nodes)
         deadlines += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
         first: Usec | None = None
         for moment in deadlines:
@@ -352,8 +355,14 @@ class FailureDetector:
     def _reason(self, name: NodeName, row: NodeRow) -> str:
         """Return why a node is considered lost, or an empty string."""
         if row.has_watchdog and self._view.needs_lease(name) and self._lease.has_expired(name):
-            return "its lease has expired"
+            return "" if self._may_have_frozen_units(name) else "its lease has expired"
         return self._silence_reason(name) if row.state is NodeState.ONLINE else ""
+
+    def _may_have_frozen_units(self, name: NodeName) -> bool:
+        """Whether a node may keep unsaved data for the end of an outage that this leader has shared."""
+        is_older = (self._lease.renewed_at(name) or 0) < self._isolated_until
+        is_due = is_older and self._view.now < self._reconnected_by(name)
+        return is_due and any(is_reserved(row, name) for row in self._view.state.rows.values())
 
     def _silence_reason(self, name: NodeName) -> str:
         """Return why the leader takes a node's lack of contact for its loss, or an empty string."""

@@ -3,7 +3,8 @@
 
 The controllers stop exclusive units in order from the stop age on. A unit that has not stopped at the *kill
 age* is *overdue*: its barrier no longer waits for other nodes, and the host kills its processes unless that
-would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7).
+would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7). freezing.py may
+spare it that, for the first half of the time that is left until the reset.
 
 Many addresses are overdue at once: their stop jobs would keep PID 1 from all other units for too long. Their
 exits alone occupy it for seconds, and only the other units need it. So those units get a head start.
@@ -23,6 +24,7 @@ from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_ERROR, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.context.view import NodeView
+from synod.engine.fencing.freezing import Freezing
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.effects import KillUnit
 from synod.model.unit_state import is_address
@@ -51,6 +53,7 @@ class ForcedStops:
         self._incomplete: dict[UnitName, None] = {}
         self._overdue: Final[dict[UnitName, None]] = {}
         view.share_overdue(self._overdue)
+        self.freezing: Final = Freezing(view)
         self._repeat_at = Usec(0)
         self._awaited_address_reads = False
         self._end_addresses_by: Usec | None = None
@@ -85,19 +88,21 @@ class ForcedStops:
             self._end_addresses()
             return
         self._repeat_at = Usec(view.now + REPEAT_USEC)
-        for unit in self._left():
-            self.kill(unit)
+        left, is_early = self._left(), 2 * view.now < (self.kill_at or 0) + (self._reset_at() or 0)
+        spared = set(self.freezing.choose(left) if is_early else ())
+        for unit in left:
+            self.kill(unit, may_freeze=unit in spared)
 
-    def kill(self, unit: UnitName) -> None:
+    def kill(self, unit: UnitName, *, may_freeze: bool = False) -> None:
         """Kill a unit at the kill age of this node's lease or of a ticket lease."""
         view = self._view
-        view.outbox.put(KillUnit(unit=unit))
+        view.outbox.put(KillUnit(unit=unit, may_freeze=may_freeze))
         if unit not in self._overdue and unit not in view.stop_failed:
             self._overdue[unit] = None
-            text = (
-                f"'{unit}' has not stopped, and the lease is about to end: killing its processes, "
-                "unless it has a stop command that must succeed."
-            )
+            action = "killing its processes, unless it has a stop command that must succeed"
+            if may_freeze:
+                action = "the disks are reserved, so its stop waits for the cluster's return, if it can"
+            text = f"'{unit}' has not stopped, and the lease is about to end: {action}."
             view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text, unit)
 
     def reconcile(self) -> None:
@@ -111,6 +116,7 @@ class ForcedStops:
             self._end_addresses_by = Usec((view.now + (self.kill_at or view.now)) // 2)
         if self._end_addresses_by is not None and not self._is_other_unit_stopping():
             self._end_addresses()
+        self.freezing.reconcile(self._stopping)
         if not view.must_stop_exclusive:
             self._stopping.clear()
             self._incomplete.clear()
@@ -126,7 +132,8 @@ class ForcedStops:
                 parts = view.observed(unit).parts
                 self._stopping |= {part.unit: None for part in parts if is_inherited or not part.is_still}
         for unit in self._stopping:
-            if view.observed(unit).is_stop_incomplete and unit not in self._incomplete:
+            is_known = unit in self._incomplete or unit in view.inert
+            if view.observed(unit).is_stop_incomplete and not is_known:
                 self._incomplete[unit] = None
                 text = (
                     f"A stop command of '{unit}' has not succeeded: the watchdog will reset this node "

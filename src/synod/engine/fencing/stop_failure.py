@@ -19,6 +19,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.busy_mounts import BusyMounts
+from synod.engine.fencing.freezing import Freezing
 from synod.engine.fencing.lease import Lease
 from synod.engine.fencing.stop_proof import StopProofs, explain
 from synod.log.protocol.quorum import majority
@@ -34,10 +35,16 @@ class StopFailures:
     """Retries failed stops, raises alarms, and owns ``view.is_self_fencing`` and ``view.stop_failed``."""
 
     def __init__(
-        self, view: NodeView, lease: Lease, proposals: Proposals, voters: Callable[[], tuple[NodeName, ...]]
+        self,
+        view: NodeView,
+        lease: Lease,
+        freezing: Freezing,
+        proposals: Proposals,
+        voters: Callable[[], tuple[NodeName, ...]],
     ) -> None:
         self._view = view
         self._lease = lease
+        self._freezing = freezing
         self._proposals = proposals
         self._voters = voters
         self._check_at: dict[UnitName, Usec] = {}
@@ -179,7 +186,7 @@ class StopFailures:
 
     def _escalate(self, unit: UnitName, problem: str) -> None:
         view, row = self._view, self._view.row(unit)
-        if view.is_shutting_down or row.spec is None:
+        if view.is_shutting_down or row.spec is None or self._freezing.is_recovering:
             return
         wants_fencing = row.spec.is_exclusive and row.spec.fences_when_stuck and not row.is_left_alone
         self._require_fencing(unit, is_required=wants_fencing and self.have_others_quorum)

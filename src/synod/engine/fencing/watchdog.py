@@ -61,7 +61,7 @@ class ExclusiveUnits(Protocol):
 
     @property
     def may_run_leased(self) -> bool:
-        """Whether an exclusive unit that is not anchored may be running here."""
+        """Whether an exclusive unit that is neither anchored nor inert may be running here."""
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed a gate without being observed yet."""

@@ -114,6 +114,16 @@ class KillUnit:
     """
 
     unit: UnitName
+    may_freeze: bool = False
+    """Whether to make the unit inert instead, if that is possible (``LocalUnit.is_inert``)."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ThawUnit:
+    """Let an inert unit act again, or kill its frozen processes. The engine observes the result."""
+
+    unit: UnitName
+    kills: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -441,6 +451,7 @@ Effect = (
     | PublishFact
     | RunJob
     | KillUnit
+    | ThawUnit
     | ResetFailedUnit
     | Prepare
     | WatchData

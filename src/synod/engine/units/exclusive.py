@@ -672,8 +672,9 @@ class ExclusiveController:
 
     @property
     def may_run_leased(self) -> bool:
-        """Like ``may_run_any``, without the anchored units."""
-        return self._may_run_other_than(self._view.anchored)
+        """Like ``may_run_any``, without the anchored and the inert units."""
+        view = self._view
+        return self._may_run_other_than({*view.anchored, *view.inert} if view.inert else view.anchored)
 
     def _may_run_other_than(self, ignored: Container[UnitName]) -> bool:
         if any(epoch != EPOCH_NONE and unit not in ignored for unit, epoch in self._view.open_gates.items()):

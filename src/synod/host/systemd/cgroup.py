@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Checks whether a unit's control group has processes: the last part of the proof that it has stopped.
+"""A unit's control group: whether it has processes, which ends the proof of a stop, and their freeze.
 
 The kernel's files are read directly, because a unit can be ``failed`` while a process is still alive. Both
 the unified and the hybrid hierarchy are supported. The latter is systemd's own version 1 hierarchy, with or
@@ -10,6 +10,7 @@ Source: cgroups(7), cgroup.events; systemd's CGROUP_DELEGATION.
 
 import errno
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +21,8 @@ CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
 GROUPED: Final = ("service", "socket", "mount", "swap", "slice", "scope")
 """Types of units that have a cgroup."""
 
+_FROZEN: Final = "synod-frozen"
+"""A group below that of a unit. PID 1 would hang if it started a stop command in a frozen group."""
 _GONE: Final = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
 """The errors for a group that is removed during a read. ENODEV is returned for a file that was open."""
 
@@ -53,6 +56,45 @@ def is_frozen(control_group: str, root: Path = CGROUP_ROOT) -> bool:
     except OSError:
         return False
     return "frozen 1" in (events or "").splitlines()
+
+
+def freeze_processes(control_group: str, root: Path = CGROUP_ROOT) -> None:
+    """Keep the processes of a group from running any further instruction. Raises OSError.
+
+    One that waits for a disk is frozen when that call ends. The freeze comes last, so that it is all or none.
+    """
+    group, moved = _unified(control_group, root), set[str]()
+    frozen = group / _FROZEN
+    if any(one.is_dir() and one != frozen for one in group.iterdir()):
+        raise OSError(errno.EBUSY, "the unit manages control groups of its own")
+    frozen.mkdir(exist_ok=True)
+    while pids := set((group / "cgroup.procs").read_text(encoding="ascii").split()) - moved:
+        moved |= pids  # an exiting process stays where it is
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                (frozen / "cgroup.procs").write_text(pid, encoding="ascii")
+    (frozen / "cgroup.freeze").write_text("1", encoding="ascii")
+
+
+def has_frozen_processes(control_group: str, root: Path = CGROUP_ROOT) -> bool:
+    """Return whether freeze_processes() is in effect; False if unknown."""
+    with suppress(OSError):
+        paths = (f"{root}{below}/{control_group}/{_FROZEN}/cgroup.freeze" for below in ("", "/unified"))
+        return "1\n" in map(_read, paths)
+    return False
+
+
+def thaw_processes(control_group: str, *, kills: bool, root: Path = CGROUP_ROOT) -> None:
+    """Undo freeze_processes(), with ``kills`` after SIGKILL. Raises OSError."""
+    frozen = _unified(control_group, root) / _FROZEN
+    if frozen.exists():
+        if kills:
+            (frozen / "cgroup.kill").write_text("1", encoding="ascii")
+        (frozen / "cgroup.freeze").write_text("0", encoding="ascii")
+
+
+def _unified(control_group: str, root: Path) -> Path:
+    return next(iter(hierarchies(root)), root) / control_group.strip("/")
 
 
 def hierarchies(root: Path) -> tuple[Path, ...]:

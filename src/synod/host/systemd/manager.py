@@ -29,7 +29,7 @@ from synod.host.systemd.jobs import JobResult, Jobs
 from synod.host.systemd.list_units import Rows
 from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, SERVICE, UNIT
 from synod.host.systemd.observer import Observer
-from synod.host.systemd.shim import plain
+from synod.host.systemd.shim import Variant, plain
 from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
 from synod.host.systemd.unitstate import unit_path as path_of
 from synod.host.systemd.watches import Watches
@@ -148,6 +148,15 @@ class Manager:
     async def kill_unit(self, unit: UnitName) -> None:
         """Send SIGKILL to all processes of a unit."""
         await self._call("KillUnit", "ssi", unit, "all", int(SIGKILL))
+
+    async def run_transient(self, unit: UnitName, program: str) -> None:
+        """Start a program as a service that waits for no other unit, and is forgotten when it ends."""
+        settings = [
+            ["ExecStart", Variant("a(sasb)", [[program, [program], True]])],
+            ["DefaultDependencies", Variant("b", value=False)],
+            ["CollectMode", Variant("s", "inactive-or-failed")],
+        ]
+        await self._call("StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail", settings, [])
 
     async def reset_failed_unit(self, unit: UnitName) -> None:
         """Reset a unit's failed state and its start rate counter."""

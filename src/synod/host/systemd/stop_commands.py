@@ -37,6 +37,17 @@ def may_kill(properties: Mapping[str, Any]) -> bool:
     return is_service and plain(properties["SubState"]) != "stop-post" and is_over
 
 
+def may_freeze(properties: Mapping[str, Any]) -> bool:
+    """Whether a kill would end a service, and PID 1 will run nothing else that it needs."""
+    is_starting = plain(properties["ActiveState"]) == "activating"
+    return may_kill(properties) and not (is_starting or _commands(properties, "ExecStopPost"))
+
+
+def command_programs(properties: Mapping[str, Any]) -> set[str]:
+    """Return the file names of the programs that start a service."""
+    return {one[0].rpartition("/")[2] for one in _starts(properties)}
+
+
 def has_stopped(properties: Mapping[str, Any]) -> bool:
     """Whether nothing of a failed unit can be left outside of its control group."""
     if _only_client_ends_it(properties):
@@ -56,6 +67,10 @@ def _commands(properties: Mapping[str, Any], key: str) -> Commands:
     return found
 
 
+def _starts(properties: Mapping[str, Any]) -> Commands:
+    return [one for key in ("Pre", "", "Post") for one in _commands(properties, f"ExecStart{key}")]
+
+
 def _required_stops(properties: Mapping[str, Any]) -> Commands:
     """List the ExecStop= commands that may do more than ask the main process to exit."""
     commands = _commands(properties, "ExecStop")
@@ -73,8 +88,7 @@ def _has_state(properties: Mapping[str, Any]) -> bool:
 
 def _starts_only_a_daemon(properties: Mapping[str, Any]) -> bool:
     """Whether the start is a single packaged program, so that ExecStop= has no other command to undo."""
-    starts = [one for key in ("Pre", "", "Post") for one in _commands(properties, f"ExecStart{key}")]
-    if len(starts) != 1:
+    if len(starts := _starts(properties)) != 1:
         return False
     path = starts[0][0]
     return bool(_PACKAGED.fullmatch(path)) and not _LAUNCHER.fullmatch(path.rpartition("/")[2])

@@ -421,7 +421,9 @@ class Agent:
             case effects.ReadTimeout():
                 self.bus.read_timeout(effect)
             case effects.KillUnit(unit=unit):
-                self.bus.kill(unit)
+                self.bus.kill(unit, may_freeze=effect.may_freeze)
+            case effects.ThawUnit():
+                machine.services.thaw(effect.unit, kills=effect.kills)
             case effects.SendToSite():
                 machine.send_to_site(effect)
             case effects.KillLockHolders():

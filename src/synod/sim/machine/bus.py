@@ -378,9 +378,10 @@ class Bus:
         )
         self._later(0, lambda: None if self._is_out else self.hear(event))
 
-    def kill(self, unit: UnitName) -> None:
+    def kill(self, unit: UnitName, *, may_freeze: bool) -> None:
         """Request the kill of a unit."""
-        self._request(lambda: self._host.services.kill(unit))
+        services = self._host.services
+        self._request(lambda: None if may_freeze and services.freeze(unit) else services.kill(unit))
 
     def reset_failed(self, unit: UnitName) -> None:
         """Request the reset of a unit's failed state."""

@@ -12,7 +12,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.model.stop_origin import OriginKind, StopOrigin
-from synod.model.unit_state import DOWN_STATES, SHUTDOWN, LocalUnit, ocf_stop_of
+from synod.model.unit_state import DOWN_STATES, SHUTDOWN, LocalUnit, is_checked, is_mount, ocf_stop_of
 from synod.sim.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import (
     Job,
@@ -255,9 +255,35 @@ class ServiceManager:
                 self._move(unit, "deactivating", "stop-post")
                 self._later(unit, known.behaviour.stop_usec, lambda: self._stopped(unit))
             self._settle()
-        elif is_running and not known.behaviour.has_stop_command and not known.behaviour.stuck:
+        elif is_running and not (
+            known.behaviour.has_stop_command or known.behaviour.stuck or is_mount(unit)
+        ):
             self._fail(unit)
             self._settle()
+
+    def freeze(self, unit: UnitName) -> bool:
+        """Make a service inert, if that is possible, and return whether it is."""
+        known = self._unit(unit)
+        has_teardown = known.behaviour.has_stop_command or known.behaviour.needs_teardown
+        is_plain = not (has_teardown or is_checked(unit) or known.active == "activating")
+        if not known.is_inert and known.is_populated and (is_plain or known.behaviour.provides_device):
+            known.is_inert = True
+            self._around.changed(unit)
+        return known.is_inert
+
+    def thaw(self, unit: UnitName, *, kills: bool) -> None:
+        """Undo freeze()."""
+        known = self._unit(unit)
+        if kills and known.is_inert:
+            self.kill(unit)
+        known.is_inert, overdue, known.overdue = False, known.overdue, []
+        self._around.changed(unit)
+        for action in overdue:
+            self.when_awake(action)
+
+    def is_inert(self, unit: UnitName) -> bool:
+        """Whether freeze() is in effect."""
+        return unit in self._units and self._units[unit].is_inert
 
     def reset_failed(self, unit: UnitName) -> None:
         """Make a failed unit inactive, as ``systemctl reset-failed`` does."""
@@ -494,7 +520,7 @@ class ServiceManager:
     def _populate(self, name: UnitName, *, is_populated: bool) -> None:
         unit = self._unit(name)
         if unit.is_populated != is_populated:
-            unit.is_populated = is_populated
+            unit.is_populated, unit.is_inert = is_populated, False
             self._around.populated(name, is_populated=is_populated)
             self._around.changed(name)
 
@@ -531,7 +557,9 @@ class ServiceManager:
         life = unit.life
 
         def due() -> None:
-            if unit.life == life and not self._is_dead:
+            if unit.is_inert:
+                unit.overdue.append(due)
+            elif unit.life == life and not self._is_dead:
                 action()
                 self._settle()
 

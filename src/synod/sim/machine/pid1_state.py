@@ -73,6 +73,9 @@ class Unit:
     behaviour: Behaviour = field(default_factory=Behaviour)
     was_skipped: bool = False
     has_worked: bool = False
+    is_inert: bool = False
+    overdue: list[Callable[[], None]] = field(default_factory=list)
+    """What its processes would have done while they were frozen."""
 
     def is_kept(self, exists: Callable[[str], bool]) -> bool:
         """Evaluate the unit's conditions, record the result, and return whether its start is skipped."""
@@ -109,5 +112,6 @@ class Unit:
             has_worked=self.has_worked,
             is_stop_incomplete=self.active == "failed" and self.behaviour.has_stop_command,
             is_failed_oneshot=self.active == "failed" and self.behaviour.is_brief,
+            is_inert=self.is_inert,
             is_batch=self.behaviour.is_brief,
         )

@@ -80,6 +80,8 @@ class Behaviour:
     """Whether it has an ExecStop= that must succeed. The command has not if the unit ends as failed."""
     needs_teardown: bool = False
     """Whether it is a oneshot that holds a resource, and whose stop commands have failed if it ends so."""
+    provides_device: bool = False
+    """Whether it only makes a block device appear, like a volume group."""
     leak_usec: int = 0
     """For a mount or an address: how long its resource outlives the unit, as with a container's volume."""
     is_end_late: bool = False

@@ -1,0 +1,107 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""On a reserved disk, a stop that outlasts the lease is neither killed nor reset (docs/safety.md, 3.23)."""
+
+from dataclasses import replace
+from itertools import combinations
+
+import pytest
+
+from synod.base.ids import NodeName, UnitName
+from synod.sim.machine.unit_files import Behaviour
+from tests.scenarios.helpers import SEC, becomes, spec, u
+from tests.scenarios.units.mounts import DATA, mount
+from tests.scenarios.units.test_reservations import IN_VG, VG, Bed
+
+pytestmark = pytest.mark.sweep(keep=3)
+DB = u("db")
+NAMES = tuple(map(NodeName, "abc"))
+
+
+class Database(Bed):
+    """A service that saves for 8 s, on a mount in a volume group. It records how each of its runs ends."""
+
+    def __init__(self, *, provider: Behaviour | None = None, is_reserved: bool = True) -> None:
+        db = replace(spec("db"), requires=(DATA,), after=(DATA,), colocate_with=(DATA,))
+        super().__init__(mount(**IN_VG), spec("vg", prefer="b:10"), db)
+        self.ends = list[tuple[str, str]]()
+        for name, machine in self.world.machines.items():
+            machine.services.behaviour(DB).stop_usec = 8 * SEC
+            vg, wanted = machine.services.behaviour(VG), provider or Behaviour(provides_device=True)
+            vg.needs_teardown, vg.has_stop_command, vg.provides_device = True, True, wanted.provides_device
+            if not is_reserved:
+                machine.storage.volumes[DATA].disks = ()
+            self._record(name)
+        self.run(DB)
+        assert self.world.active(DB) == ["b"]
+
+    def _record(self, name: str) -> None:
+        machine, inner = self.world[name], self.world[name].moved
+
+        def moved(unit: UnitName, old: str, new: str) -> None:
+            inner(unit, old, new)
+            if unit == DB and new in ("inactive", "failed"):
+                self.ends.append((name, new))
+
+        machine.moved = moved  # type: ignore[method-assign]
+
+    def cut_all(self, seconds: int) -> None:
+        for pair in combinations(NAMES, 2):
+            self.world.network.cut(*pair)
+        self.world.run(seconds * SEC)
+
+    def runs_again(self) -> list[str]:
+        becomes(self.world, lambda: bool(self.world.active(DB)), "db runs", 60 * SEC)
+        self.world.run(40 * SEC)
+        return self.world.active(DB)
+
+    @property
+    def boots(self) -> list[int]:
+        return [machine.boots for machine in self.world.machines.values()]
+
+
+@pytest.mark.parametrize("late_sec", [0, 3])
+@pytest.mark.parametrize("seconds", [10, 12, 15, 200])
+def test_a_slow_save_ends_after_an_outage_of_the_whole_network(seconds: int, late_sec: int) -> None:
+    bed = Database()
+    bed.cut_all(seconds)
+    bed.world.network.heal(NodeName("a"), NodeName("c"))
+    bed.world.run(late_sec * SEC)
+    bed.world.network.heal_all()
+    assert (bed.runs_again(), bed.ends, bed.boots) == (["b"], [("b", "inactive")], [1, 1, 1])
+
+
+def test_an_unmount_that_hangs_in_the_outage_resets_nothing() -> None:
+    bed = Database()
+    services = bed.world["b"].services
+    services.behaviour(DB).stop_usec, services.behaviour(DATA).stop_usec = SEC, 40 * SEC
+    bed.cut_all(30)
+    bed.world.network.heal_all()
+    assert (bed.runs_again(), bed.boots) == (["b"], [1, 1, 1])
+
+
+def test_the_next_agent_thaws_it() -> None:
+    bed = Database()
+    bed.cut_all(15)
+    bed.world["b"].kill_agent()
+    bed.world.run(15 * SEC)
+    bed.world.network.heal_all()
+    assert (bed.runs_again(), bed.ends, bed.boots) == (["b"], [("b", "inactive")], [1, 1, 1])
+
+
+def test_after_a_takeover_it_is_killed_and_its_node_returns() -> None:
+    bed = Database()
+    bed.world.network.isolate(lambda name: name == "b", NAMES)
+    successor = bed.wait_for_takeover()
+    bed.world.run(20 * SEC)
+    assert (bed.world.active(DB), bed.writers, bed.ends) == ([successor], successor, [])
+    bed.world.network.heal_all()
+    assert (bed.runs_again(), bed.ends, bed.boots) == ([successor], [("b", "failed")], [1, 1, 1])
+    assert (bed.mounted(), bed.world.active(VG)) == (successor, [successor])
+    assert bed.world.is_settled(NodeName("b"))
+
+
+@pytest.mark.parametrize("obstacle", [{"provider": Behaviour()}, {"is_reserved": False}], ids=str)
+def test_it_is_killed_if_that_is_the_only_way_around_a_reset(obstacle: dict) -> None:
+    bed = Database(**obstacle)
+    bed.cut_all(15)
+    assert (bed.ends, bed.boots, bed.world["b"].is_on) == ([("b", "failed")], [1, 1, 1], True)
