@@ -5,7 +5,7 @@ Start reading at lease.py, and then watchdog.py. The rules are in docs/safety.md
 
 - lease, watchdog: this node's lease, and synod-watchdog.service, which enforces it.
 - lease_need, anchors: which nodes need a lease, and which units need none.
-- forced_stop: kills the units that have not stopped shortly before the lease ends.
+- forced_stop, freezing: kill or freeze the units that have not stopped shortly before the lease ends.
 - pause: confirms that a pause has disarmed the watchdog; the replies to ``pause`` and ``resume``.
 - failure_detector, fence: declare a node lost, and prove that it runs nothing.
 - switch_off, fence_need: whether a fence device may switch a node off now, and whether anything needs that.
