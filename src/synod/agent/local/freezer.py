@@ -2,7 +2,6 @@
 """Makes a service inert at the end of a lease, in place of a kill (docs/safety.md, 3.23)."""
 
 import asyncio
-import os
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -55,10 +54,10 @@ class Freezer:
     def _programs(self, unit: UnitName, properties: Mapping[str, Any]) -> set[str]:
         if not is_resource(unit):
             return command_programs(properties) - {"synod-teardown"}
-        from synod.ocf import saved  # noqa: PLC0415 (a node without OCF units never needs it)
+        from synod.ocf import saved
 
         found = saved.read(Paths.from_environment().resource_saved(unit))
-        return set() if found is None else {os.path.basename(found.program)}
+        return set() if found is None else {found.program.rpartition("/")[2]}
 
     async def _sync(self) -> None:
         """Write back what a successor would otherwise lack. A hung disk must not block the agent's exit."""

@@ -24,7 +24,7 @@ from synod.model.unit_state import LocalUnit, is_mount
 
 REPEAT_USEC: Final = Usec(USEC_PER_SEC)
 RECOVERY_USEC: Final = Usec(30 * USEC_PER_SEC)
-"""How long after the cluster's network a disk may return. That is the kernel's timeout for a SCSI command."""
+"""How long after the cluster's network a disk may return: the kernel's timeout for a SCSI command."""
 
 
 class Freezing:

@@ -61,7 +61,7 @@ def is_frozen(control_group: str, root: Path = CGROUP_ROOT) -> bool:
 def freeze_processes(control_group: str, root: Path = CGROUP_ROOT) -> None:
     """Keep the processes of a group from running any further instruction. Raises OSError.
 
-    One that waits for a disk is frozen when that call ends. The freeze comes last, so that it is all or none.
+    One that waits for a disk is frozen when that call ends. The freeze comes last, so it is all or none.
     """
     group, moved = _unified(control_group, root), set[str]()
     frozen = group / _FROZEN
