@@ -91,6 +91,11 @@ def is_reserved(row: Row, node: NodeName) -> bool:
     return disk.is_reserved and disk.may_write and disk.epoch >= grant.epoch
 
 
+def has_stale_mount(row: Row, node: NodeName) -> bool:
+    """Whether a node may have a mount from an earlier grant. With the disk, it would flush outdated pages."""
+    return node in row.disks and row.disks[node].may_write and row.grant_on(node) is None
+
+
 # The obstacles of invariants 3 and 4
 
 
@@ -98,6 +103,8 @@ def obstacle(row: Row, nodes: Nodes, node: NodeName) -> str:
     """Return why a mount must not start on a node, and what to do; "" if its device gives no reason."""
     if not row.disks:
         return ""
+    if has_stale_mount(row, node):
+        return f"{node} has yet to unmount it after losing its grant"
     found = (
         (next(_foreign_uses(row, nodes, node), "") or _wrong_size(row, nodes, node))
         if _is_single(row)

@@ -196,6 +196,8 @@ def void(
         if grant is not None:
             row.lose(grant, StopReason.FAILED, "the node went down")
             units.append(unit)
+        if lost_at is None:
+            disk_rules.note_released(row, node)
         row.fail_counts.pop(node, None)  # a new incarnation gets a new chance
         row.note_stop_job(node, is_stopped=False)
         row.note_waiting(node, is_waiting=False)

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from synod.host.systemd.stop_commands import may_kill
+from synod.host.systemd.stop_commands import may_freeze, may_kill
 from synod.host.systemd.unitstate import unit_state
 
 PENDING, SUCCEEDED, FAILED, KILLED = (0, 0), (1, 0), (1, 1), (2, 9)
@@ -105,3 +105,17 @@ def test_the_last_run_of_an_inactive_oneshot(properties: dict[str, Any], is_torn
     times = {"InactiveEnterTimestampMonotonic": 5, "StateChangeTimestampMonotonic": 9}
     commands = {"ExecStop": command(PENDING), "ExecStopPost": command(PENDING)}
     assert unit_state(unit | times | commands | properties).last_run.is_torn_down is is_torn_down
+
+
+@pytest.mark.parametrize(
+    ("properties", "is_frozen"),
+    [
+        (BROKER, True),
+        (BROKER | {"ActiveState": "activating"}, False),
+        (BROKER | {"ExecStopPost": command(PENDING)}, False),
+        (CONTAINER, False),
+    ],
+)
+def test_only_a_service_that_leaves_nothing_behind_is_frozen(properties, is_frozen):
+    usual = {"Id": "db.service", "ActiveState": "deactivating", "SubState": "stop"}
+    assert may_freeze(usual | properties) is is_frozen

@@ -7,8 +7,9 @@ from itertools import combinations
 import pytest
 
 from synod.base.ids import NodeName, UnitName
+from synod.engine.protocol.requests import Drain
 from synod.sim.machine.unit_files import Behaviour
-from tests.scenarios.helpers import SEC, becomes, spec, u
+from tests.scenarios.helpers import SEC, becomes, spec, synodctl, u
 from tests.scenarios.units.mounts import DATA, mount
 from tests.scenarios.units.test_reservations import IN_VG, VG, Bed
 
@@ -105,3 +106,18 @@ def test_it_is_killed_if_that_is_the_only_way_around_a_reset(obstacle: dict) -> 
     bed = Database(**obstacle)
     bed.cut_all(15)
     assert (bed.ends, bed.boots, bed.world["b"].is_on) == ([("b", "failed")], [1, 1, 1], True)
+
+
+def test_a_node_that_still_has_the_old_mount_does_not_get_the_disk_back() -> None:
+    """Its anchored unit keeps it from being fenced, and its successor has gone."""
+    bed = Bed(mount(nodes="a b"), spec("own", nodes="b")).run(DATA, u("own"))
+    world, old = bed.world, bed.world["b"].services
+    old.behaviour(DATA).stop_usec = 60 * SEC
+    world.network.isolate(lambda name: name == "b", NAMES)
+    assert bed.wait_for_takeover() == "a"
+    synodctl(world, "a", Drain(node=NodeName("a"), is_drained=True))
+    becomes(world, lambda: not bed.mounted("a"), "a has unmounted it")
+    world.network.heal_all()
+    world.run(20 * SEC)
+    assert (old.is_in_use(DATA), bed.writers) == (True, "a")
+    becomes(world, lambda: bed.mounted() == "b", "b has mounted it again", 90 * SEC)

@@ -95,7 +95,8 @@ class Freezing:
     def _must_kill(self, unit: UnitName) -> bool | None:
         """Return whether a frozen unit must end or may continue; None while that is unknown."""
         view, node = self._view, self._view.state.nodes.get(self._view.me)
-        if view.grant(unit) is not None and view.may_open_gates:
+        is_covered = view.may_open_gates or (view.is_lease_fresh and unit in view.anchored)
+        if view.grant(unit) is not None and is_covered:
             return False
         is_fenced = node is not None and node.state is NodeState.FENCED and node.boot == view.boot
         has_lost = is_fenced or (view.is_current and view.grant(unit) is None)

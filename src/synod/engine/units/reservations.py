@@ -127,7 +127,8 @@ class LocalReservations:
         done = done if done is not None and done.order == last else None
         own = self._own.get(unit, logged)
         own = own if done is None else self._after(row, own, done)
-        epoch = table.epoch(row, view.me) if view.me in row.reports else 0
+        may_take = view.me in row.reports and not disk_rules.has_stale_mount(row, view.me)
+        epoch = table.epoch(row, view.me) if may_take else 0
         holders = table.holders(row, view.me, (*own.ids, *own.held))
         is_blocked = bool(epoch and table.wait(row, view.me, own.ids))
         if not epoch:
