@@ -92,7 +92,7 @@ def is_reserved(row: Row, node: NodeName) -> bool:
 
 
 def has_stale_mount(row: Row, node: NodeName) -> bool:
-    """Whether a node may have a mount from an earlier grant. With the disk, it would flush outdated pages."""
+    """Whether a node may have a mount from an earlier grant. With the disk, it would flush old pages."""
     return node in row.disks and row.disks[node].may_write and row.grant_on(node) is None
 
 

@@ -2,6 +2,7 @@
 """Makes a service inert at the end of a lease, in place of a kill (docs/safety.md, 3.23)."""
 
 import asyncio
+import json
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -41,7 +42,7 @@ class Freezer:
         """Make a unit inert, if that is possible, and return whether it is."""
         if unit in self._inert:
             return True
-        with suppress(OSError, SynodError):
+        with suppress(OSError, ValueError):
             if (programs := self._programs(unit, properties)) and programs <= _DEVICE_PROGRAMS:
                 self._inert[unit] = ""
             elif may_freeze(properties):
@@ -54,10 +55,8 @@ class Freezer:
     def _programs(self, unit: UnitName, properties: Mapping[str, Any]) -> set[str]:
         if not is_resource(unit):
             return command_programs(properties) - {"synod-teardown"}
-        from synod.ocf import saved
-
-        found = saved.read(Paths.from_environment().resource_saved(unit))
-        return set() if found is None else {found.program.rpartition("/")[2]}
+        saved = json.loads(Paths.from_environment().resource_saved(unit).read_bytes())  # see ocf/saved.py
+        return {saved["program"].rpartition("/")[2]}
 
     async def _sync(self) -> None:
         """Write back what a successor would otherwise lack. A hung disk must not block the agent's exit."""
