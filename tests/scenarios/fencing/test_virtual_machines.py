@@ -10,7 +10,7 @@ from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import QUERY_DEVICE, SWITCH_POWER
 from synod.engine.protocol.events import DevicesLoaded, DiskSeen, DisksSeen, FenceReported
-from synod.engine.protocol.requests import ConfirmOff
+from synod.engine.protocol.requests import ConfirmOff, StopUnits
 from synod.engine.status.cluster import list_bounds, list_units, status
 from synod.model.commands import PHYSICAL, SBD_DISK, VIRTUAL, NodeState
 from synod.model.disks import Disk
@@ -82,6 +82,20 @@ def test_the_data_waits_for_a_paused_guest_and_the_rest_fails_over(device: str) 
     world.run(45 * SEC)
     assert (state_of(world, "b"), len(where(world, "db"))) == (NodeState.ONLINE, 1)
     assert not state(world).alarms
+
+
+def test_a_provider_stops_after_the_lease_of_a_paused_dependent() -> None:
+    world = cluster(spec("db", prefer="a:10"), spec("web", requires="db", after="db", prefer="b:10"))
+    world["b"].set_virtual()
+    assert systemctl(world, "a", "start", "web").status == 0
+    world.run(3 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("a", "b")
+    world["b"].hang_kernel(30 * SEC, is_pause=True)
+    world.synodctl("a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(2 * SEC)
+    assert where(world, "db") == "a"
+    becomes(world, lambda: where(world, "db") == "", "db has stopped", 15 * SEC)
+    becomes(world, lambda: where(world, "web") == "", "web has stopped", 60 * SEC)
 
 
 def test_a_guest_that_is_cut_off_returns_as_the_same_incarnation() -> None:

@@ -180,6 +180,8 @@ class OrderChecker(Checker):
         place = node.state.nodes.get(other.name)
         if not spec.is_exclusive and place is not None and place.state is NodeState.FENCED:
             return True  # the node's lease has expired, but per-node units may keep running there
+        if not is_known and may_outlast_lease(other, dependent):
+            return True  # a proof has ended its grant, and a paused machine cannot stop it
         return node.view.must_stop_for_lease(unit) and not is_known
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
