@@ -147,7 +147,7 @@ def _install(bed: Testbed, mutation: Mutation | None) -> None:
     reports = at_once(lambda node: cluster.ok(node, "synodctl", "verify").splitlines(), SERVERS)
     for node, lines in zip(SERVERS, reports, strict=True):
         # The nodes of the lab are virtual machines, and lack fence devices so that the watchdog is tested.
-        if warnings := [line for line in lines if "warning:" in line and "pausable-node" not in line]:
+        if warnings := [line for line in lines if "warning:" in line]:
             raise LabError(f"examples/{name} on {node}: {warnings[0]}")
 
 

@@ -85,5 +85,6 @@ def describe(setup: Setup) -> list[str]:
         f"The row '{setup.title}' in synod-quorum(7) applies to this cluster:",
         *lines,
         "  A fault of the idle node stops no unit.",
+        "  A unit with data on a node's own disk never moves, and needs no network.",
         *([advice] if Outcome.MANUAL in setup.outcomes.values() else []),
     ]
