@@ -28,7 +28,11 @@ def cluster(module_lab: Cluster) -> Cluster:
     disk = shared_disk.disk(made)
     made.ok("node1", "sh", "-ec", f"mkfs.ext4 -q -E root_owner=$(id -u redis):$(id -g redis) {disk}")
     needs_mount = f"[X-Synod]\nRequires={MOUNT}\nAfter={MOUNT}\nColocateWith={MOUNT}\n"
-    made.place({MOUNT: f"[Mount]\nWhat={disk}\nWhere={POINT}\n[X-Synod]\nNodes=node1 node2\n"}, PAIR)
+    made.lab.write(
+        "node1", f"/root/{MOUNT}", f"[Mount]\nWhat={disk}\nWhere={POINT}\n[X-Synod]\nNodes=node1 node2\n"
+    )
+    done = made.run("node1", "synodctl", "apply", "--all-nodes", f"/root/{MOUNT}")
+    assert (done.returncode, "will not fail over" in done.stdout + done.stderr) == (0, False), done.stderr
     made.write_units({f"{REDIS}.d/cluster.conf": needs_mount}, PAIR)
     made.wait(lambda: len(made.show(REDIS).get("reports", ())) == len(PAIR), "both nodes have Redis")
     made.ok(ARRAY, "synodctl", "start", "--wait", REDIS)

@@ -10,7 +10,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.requests import Drain
 from synod.sim.machine.unit_files import Behaviour
 from tests.scenarios.helpers import SEC, becomes, spec, synodctl, u
-from tests.scenarios.units.mounts import DATA, mount
+from tests.scenarios.units.mounts import DATA, mount, set_disk
 from tests.scenarios.units.test_reservations import IN_VG, VG, Bed
 
 pytestmark = pytest.mark.sweep(keep=3)
@@ -78,6 +78,19 @@ def test_an_unmount_that_hangs_in_the_outage_resets_nothing() -> None:
     bed.cut_all(30)
     bed.world.network.heal_all()
     assert (bed.runs_again(), bed.boots) == (["b"], [1, 1, 1])
+
+
+@pytest.mark.parametrize(("errors_sec", "end"), [(10, "inactive"), (40, "failed")])
+def test_it_waits_for_a_disk_that_returns_errors_but_not_for_ever(errors_sec: int, end: str) -> None:
+    bed = Database()
+    bed.cut_all(15)
+    set_disk(bed.world, "b", fault="cannot read /dev/data")
+    bed.world.network.heal_all()
+    bed.world.run(9 * SEC)
+    assert bed.world["b"].services.is_inert(DB)
+    bed.world.run((errors_sec - 9) * SEC)
+    set_disk(bed.world, "b")
+    assert (len(bed.runs_again()), bed.ends[0], bed.boots) == (1, ("b", end), [1, 1, 1])
 
 
 def test_the_next_agent_thaws_it() -> None:

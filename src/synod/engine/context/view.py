@@ -119,6 +119,7 @@ class NodeView:
         self.enforced_locks: Mapping[int, LockRequest] = {}
         self.overdue: Mapping[UnitName, None] = {}
         self.inert: Mapping[UnitName, None] = {}
+        self.failing_mounts: Mapping[UnitName, None] = {}
         self.frozen_units: Final[dict[UnitName, None]] = {}
         """The units and parts that were last observed with ``is_inert``."""
         self.anchored: Mapping[UnitName, Epoch] = {}
@@ -276,6 +277,10 @@ class NodeView:
     def share_inert(self, units: Mapping[UnitName, None]) -> None:
         """Keep a reference to the units that have not stopped for the lease, and need no reset."""
         self.inert = units
+
+    def share_failing_mounts(self, units: Mapping[UnitName, None]) -> None:
+        """Keep a reference to the mounts, or their owners, whose I/O check gets errors."""
+        self.failing_mounts = units
 
     def share_overdue(self, units: Mapping[UnitName, None]) -> None:
         """Publish the units that had not stopped at the lease's kill age, and have not stopped since."""

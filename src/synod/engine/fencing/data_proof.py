@@ -14,6 +14,7 @@ from synod.model.reservations import why_unreserved
 from synod.model.rows import Row
 from synod.model.shared_storage import guards_late_writes, may_write_late, storage_of
 from synod.model.state import ClusterState
+from synod.model.unit_state import may_have_disk
 
 _REMEDY = "add a fence device that switches it off and can tell that it is off (synod.fence(5))"
 _PHYSICAL_REMEDY = "start one with RuntimeWatchdogSec=, or add a fence device (synod.fence(5))"
@@ -36,6 +37,15 @@ def _would_reserve(state: ClusterState, row: Row, node: NodeName) -> bool:
     disk = row.disks.get(node)
     has_disks = disk is not None and bool(disk.ids or disk.is_missing)
     return has_disks and not why_unreserved(state.rows, row, state.nodes, node)
+
+
+def awaits_disk_reports(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> bool:
+    """Whether the verdict on a new mount is due only to a node that has yet to examine its device."""
+    disks = (row.disks.get(name) for name in exposed_on(state, row, nodes) if may_have_disk(row.unit))
+    return any(
+        one is None or one.storage is None or (one.size_bytes > 0 and not (one.ids or one.refusal))
+        for one in disks
+    )
 
 
 def manual_takeover(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> str:

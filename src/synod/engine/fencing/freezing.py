@@ -37,6 +37,8 @@ class Freezing:
         self._has_begun = False
         self._thaw_at: Usec | None = None
         self._recovered_at = Usec(0)
+        self._kill_at: dict[UnitName, Usec] = {}
+        """For the frozen units that wait only for their disks."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -77,10 +79,10 @@ class Freezing:
         self._inert.clear()
         if self._has_begun:
             self._inert.update(dict.fromkeys(filter(self._is_inert, left)))
-        for unit in list(view.frozen_units) if self._thaw_at is None else ():
-            if (kills := self._must_kill(view.owner_of(unit))) is not None:
-                view.outbox.put(ThawUnit(unit=unit, kills=kills))
-                self._thaw_at = Usec(view.now + REPEAT_USEC)
+        if self._thaw_at is None and (view.frozen_units or self._kill_at):
+            self._kill_at = {one: at for one, at in self._kill_at.items() if one in view.frozen_units}
+            for unit in list(view.frozen_units):
+                self._end_freeze(unit)
 
     def _is_inert(self, unit: UnitName) -> bool:
         view, seen = self._view, self._view.observed(unit)
@@ -92,12 +94,29 @@ class Freezing:
         is_closed = unit not in view.open_gates and not view.jobs.is_stale(unit)
         return is_closed and all(map(cannot_act, (seen, *seen.parts)))
 
-    def _must_kill(self, unit: UnitName) -> bool | None:
-        """Return whether a frozen unit must end or may continue; None while that is unknown."""
+    def _end_freeze(self, unit: UnitName) -> None:
+        """Thaw or kill a unit, once its fate is known."""
+        view, owner = self._view, self._view.owner_of(unit)
+        is_covered = view.may_open_gates or (view.is_lease_fresh and owner in view.anchored)
+        may_continue = view.grant(owner) is not None and is_covered
+        if not (may_continue or self._has_lost(owner) or view.is_shutting_down or view.is_leaving):
+            return
+        self._thaw_at = Usec(view.now + REPEAT_USEC)
+        # A database whose save fails may never exit. Its disk may return a little later than the cluster.
+        if may_continue and self._has_failing_disk(owner):
+            if view.now < self._kill_at.setdefault(unit, Usec(view.now + RECOVERY_USEC)):
+                return
+            may_continue = False
+        view.outbox.put(ThawUnit(unit=unit, kills=not may_continue))
+
+    def _has_lost(self, unit: UnitName) -> bool:
         view, node = self._view, self._view.state.nodes.get(self._view.me)
-        is_covered = view.may_open_gates or (view.is_lease_fresh and unit in view.anchored)
-        if view.grant(unit) is not None and is_covered:
-            return False
         is_fenced = node is not None and node.state is NodeState.FENCED and node.boot == view.boot
-        has_lost = is_fenced or (view.is_current and view.grant(unit) is None)
-        return True if has_lost or view.is_shutting_down or view.is_leaving else None
+        return is_fenced or (view.is_current and view.grant(unit) is None)
+
+    def _has_failing_disk(self, unit: UnitName) -> bool:
+        """Whether a unit, or one that it follows, has a mount that returns errors."""
+        view, followed = self._view, [unit]
+        for spec in map(view.spec, followed):
+            followed += [name for name in spec.colocate_with if name not in followed] if spec else []
+        return any(name in view.failing_mounts for name in followed)

@@ -106,6 +106,8 @@ class LocalDisks:
         """Take a report of synod-disks.service, which covers all mounts that it knows."""
         view, before = self._view, self._seen
         self._seen, self._parts = {one.disk.unit: one for one in event.disks}, {}
+        failing = (one for one in event.disks if one.disk.fault and not one.is_hung)
+        view.share_failing_mounts({one.part_of or one.disk.unit: None for one in failing})
         if not event.unwatched:
             self._with_devices = {one.part_of or one.disk.unit: None for one in event.disks if one.disk.path}
         changed = (*self._seen.values(), *before.values())

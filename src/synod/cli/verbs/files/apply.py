@@ -5,9 +5,11 @@ PID 1 rereads unit files only at a daemon-reload, so a single reload makes all n
 together. If an earlier step fails, the old files are restored.
 """
 
+import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 import click
 
@@ -21,13 +23,16 @@ from synod.cli.verbs.files import checks, distribution
 from synod.cli.verbs.files.plan import Proposal, propose, show
 from synod.config.edits import Edit
 from synod.engine.context.rights import Right, denial
-from synod.engine.fencing.data_proof import manual_takeover
+from synod.engine.fencing.data_proof import awaits_disk_reports, manual_takeover
 from synod.host import unit_files
 from synod.host.paths import Paths
 from synod.model import adoption
 from synod.model.commands import NodeState
 from synod.model.files.store import change_problem
 from synod.model.rows import Row, file_errors
+
+REPORTS_SEC: Final = 5.0
+"""How long to wait for the nodes' reports on the disks of a new mount."""
 
 
 @click.command()
@@ -203,8 +208,15 @@ def _to_distribute(found: Proposal) -> list[str]:
 
 def _note_obstacles(session: Session, found: Proposal) -> None:
     """Say what keeps the new annotations from working on an online node, or from failing over."""
-    state = propose(session, {}, ()).state
-    for row in (state.rows[one.unit] for one in found.edits if one.unit in state.rows):
+    deadline = time.monotonic() + REPORTS_SEC
+    while True:
+        state = propose(session, {}, ()).state
+        rows = [state.rows[one.unit] for one in found.edits if one.unit in state.rows]
+        is_early = any(awaits_disk_reports(state, row, row.reports) for row in rows)
+        if not is_early or time.monotonic() >= deadline:
+            break
+        time.sleep(distribution.POLL_SEC)
+    for row in rows:
         online = [node for node in row.reports if state.nodes[node].state is NodeState.ONLINE]
         for node, error in file_errors(row, state.nodes).items():
             if node in online:
