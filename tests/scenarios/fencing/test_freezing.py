@@ -8,8 +8,9 @@ import pytest
 
 from synod.base.ids import NodeName, UnitName
 from synod.engine.protocol.requests import Drain
+from synod.engine.status.cluster import list_units
 from synod.sim.machine.unit_files import Behaviour
-from tests.scenarios.helpers import SEC, becomes, spec, synodctl, u
+from tests.scenarios.helpers import SEC, becomes, node_of, spec, synodctl, u
 from tests.scenarios.units.mounts import DATA, mount, set_disk
 from tests.scenarios.units.test_reservations import IN_VG, VG, Bed
 
@@ -96,6 +97,7 @@ def test_it_waits_for_a_disk_that_returns_errors_but_not_for_ever(errors_sec: in
 def test_the_next_agent_thaws_it() -> None:
     bed = Database()
     bed.cut_all(15)
+    assert any("db.service is frozen here" in one["reason"] for one in list_units(node_of(bed.world, "b")))
     bed.world["b"].kill_agent()
     bed.world.run(15 * SEC)
     bed.world.network.heal_all()

@@ -101,7 +101,7 @@ class ForcedStops:
             self._overdue[unit] = None
             action = "killing its processes, unless it has a stop command that must succeed"
             if may_freeze:
-                action = "the disks are reserved, so its stop waits for the cluster's return, if it can"
+                action = "freezing it if possible, because the disks are reserved"
             text = f"'{unit}' has not stopped, and the lease is about to end: {action}."
             view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text, unit)
 
