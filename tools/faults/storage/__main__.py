@@ -30,14 +30,14 @@ from synod.base.errors import SynodError, UsageError
 
 _PAUSES: Final = "paused,paused-clock,paused-failing-device"
 PLAN: Final = {
-    "iscsi-lvm+reserved": f"move,power,partition,{_PAUSES},paused,paused-clock,whole-network",
-    "iscsi-lvm+multipath": f"move,power,vanished-disk,storage-network,{_PAUSES},whole-network",
+    "iscsi-lvm+reserved": f"move,power,partition,both-networks,{_PAUSES},paused,paused-clock,whole-network",
+    "iscsi-lvm+multipath": f"move,power,vanished-disk,storage-network,both-networks,{_PAUSES},whole-network",
     "iscsi-lvm+unreserved": f"power,{_PAUSES}",
     "local-disk": "power,reboot,paused-clock,whole-network",
     "postgresql-pair": "move,power,link,link-then-power,paused,paused-clock",
     "postgresql-ocf": "move,power,link,paused-clock",
-    "redis-drbd": f"move,power,storage-network,vanished-disk,{_PAUSES},whole-network",
-    "mariadb-drbd": f"move,power,link-then-power,{_PAUSES},whole-network",
+    "redis-drbd": f"move,power,storage-network,vanished-disk,{_PAUSES}",
+    "mariadb-drbd": f"move,power,link-then-power,{_PAUSES}",
     "iscsi-lvm": "move,power,partition,vanished-disk,reboot,power-all",
     "nfs": "move,power,partition,both-networks,hung-disk",
 }

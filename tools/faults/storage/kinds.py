@@ -48,8 +48,12 @@ def _moves_a_mount(recipe: Recipe) -> bool:
     return bool(recipe.directory) and not recipe.waits_for_return
 
 
+def _is_reserved(recipe: Recipe) -> bool:
+    return isinstance(recipe.disk, Iscsi) and recipe.disk.has_reservations
+
+
 def _can_hang_alone(recipe: Recipe) -> bool:
-    return _moves_a_mount(recipe) and not (isinstance(recipe.disk, Iscsi) and recipe.disk.has_reservations)
+    return _moves_a_mount(recipe) and not _is_reserved(recipe)
 
 
 def _pause(bed: Testbed, node: str) -> None:
@@ -176,7 +180,8 @@ KINDS: Final = (
         inject=_cut_all,
         effect_sec=_OUTAGE_SEC,
         leaves_current_copy=False,
-        applies_to=lambda one: one.is_local or (one.is_virtual and _moves_a_mount(one)),
+        # Any other mount that hangs needs the reset: only that frees it for a successor.
+        applies_to=lambda one: one.is_local or _is_reserved(one),
         is_outage=True,
     ),
 )

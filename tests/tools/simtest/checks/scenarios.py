@@ -78,7 +78,8 @@ def one_after_the_other() -> None:
 
 def stop_while_the_agent_starts() -> Desired:
     """The hold asks in the milliseconds before the agent knows the cluster: return what is wanted then."""
-    world = web_on_b_and_db_on_a()
+    world = cluster(leased_on("db", "a"), on("web", "b", requires="db", after="db"))
+    world.run(3 * SEC)
     systemctl(world, "c", "start", "web")
     home = world["a"]
     home.kill_agent()
