@@ -25,6 +25,7 @@ CONVENTIONS = {
     "/vendor-completions/": "/site-functions/",
 }
 KNOWN_WARNINGS = {
+    "files-duplicate /usr/share/doc/synod/examples/": "each recipe is complete, so that it can be copied",
     "no-url-tag": "the project has no web site yet",
     "invalid-url Source0": "nor a published archive",
     "only-non-binary-in-usr-lib": "the units name their programs in /usr/lib/synod on every distribution",

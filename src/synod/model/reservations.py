@@ -168,6 +168,10 @@ def why_unreserved(
     if not ids:
         return "no disk below it is known"
     table = Reservations(rows, nodes)
+    if not row.grants and table.is_awaited(row):  # a node that lacks the device reports only after a grant
+        allowed = (name for name in allowed_nodes(row, nodes) if name in row.disks)
+        refusals = (f"on {name}, {row.disks[name].refusal}" for name in allowed if row.disks[name].refusal)
+        return table.sharing(row, ids) or next(refusals, "")
     return table.sharing(row, ids) or table.doubt(row, ids)
 
 
