@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import SCSI_DISK
 from synod.model.data import shared_path
+from synod.model.disk_rules import allowed_nodes
 from synod.model.reservations import why_unreserved
 from synod.model.rows import Row
 from synod.model.shared_storage import guards_late_writes, may_write_late, storage_of
@@ -28,7 +29,8 @@ def _devices(state: ClusterState, node: NodeName) -> set[str]:
 
 def exposed_on(state: ClusterState, row: Row, nodes: Iterable[NodeName]) -> list[NodeName]:
     """List those nodes whose lease would not free a unit, because of what it writes to."""
-    exposed = (name for name in nodes if may_write_late(row, state.nodes[name]))
+    possible = {*allowed_nodes(row, state.nodes), *row.hosts()}
+    exposed = (name for name in nodes if name in possible and may_write_late(row, state.nodes[name]))
     return [name for name in exposed if shared_path(row) or not _would_reserve(state, row, name)]
 
 
