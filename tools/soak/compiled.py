@@ -20,8 +20,14 @@ from pathlib import Path
 from typing import Final
 
 PACKAGES: Final = ("synod", "simtest")
-INTERPRETED: Final = ("synod.log.wal", "simtest.core.violation", "synod.base.node_map", "simtest.scale")
-"""mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError.
+INTERPRETED: Final = (
+    "synod.log.wal",
+    "simtest.core.violation",
+    "synod.early.disks.reservation",
+    "synod.base.node_map",
+    "simtest.scale",
+)
+"""mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError or OSError.
 
 The last two would gain little: NodeMap has an interpreted base class, and the other works by reflection.
 """
