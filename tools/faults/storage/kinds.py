@@ -48,12 +48,13 @@ def _moves_a_mount(recipe: Recipe) -> bool:
     return bool(recipe.directory) and not recipe.waits_for_return
 
 
-def _is_reserved(recipe: Recipe) -> bool:
+def is_reserved(recipe: Recipe) -> bool:
+    """Return whether the disk of a recipe has reservations."""
     return isinstance(recipe.disk, Iscsi) and recipe.disk.has_reservations
 
 
 def _can_hang_alone(recipe: Recipe) -> bool:
-    return _moves_a_mount(recipe) and not _is_reserved(recipe)
+    return _moves_a_mount(recipe) and not is_reserved(recipe)
 
 
 def _pause(bed: Testbed, node: str) -> None:
@@ -181,7 +182,7 @@ KINDS: Final = (
         effect_sec=_OUTAGE_SEC,
         leaves_current_copy=False,
         # Any other mount that hangs needs the reset: only that frees it for a successor.
-        applies_to=lambda one: one.is_local or _is_reserved(one),
+        applies_to=lambda one: one.is_local or is_reserved(one),
         is_outage=True,
     ),
 )

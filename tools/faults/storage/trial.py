@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from faults.storage.disks import SERVERS
-from faults.storage.kinds import Kind
+from faults.storage.kinds import Kind, is_reserved
 from faults.storage.testbed import BACK_SEC, Testbed
 from faults.storage.verdict import Trial, longest_pause, missing
 from harness.cluster import at_once, clock
@@ -77,10 +77,12 @@ def _inject(bed: Testbed, kind: Kind, victim: str, trial: Trial) -> None:
     if not trial.serves_during:
         return
     trial.pause_sec = longest_pause(bed.writer.writes(), since)
-    asked = [node for node in SERVERS if not (kind.is_pause and node == victim)]
+    # A node keeps a reserved mount that it cannot stop. Only the array can tell whether that could write.
+    is_shut_out = kind.is_pause or (is_reserved(bed.recipe) and bed.has_file_system(victim) is not False)
+    asked = [node for node in SERVERS if not (is_shut_out and node == victim)]
     answers = dict(zip(asked, at_once(bed.has_file_system, asked), strict=True))
     trial.mounted_on = [node for node, answer in answers.items() if answer]
-    if kind.is_pause and bed.recipe.disk.is_open_to(bed.cluster, victim):  # its kernel has it too
+    if is_shut_out and bed.recipe.disk.is_open_to(bed.cluster, victim):  # its kernel has it too
         trial.mounted_on = sorted((*trial.mounted_on, victim))
     trial.silent = [node for node, answer in answers.items() if answer is None]
     trial.serves_during = bed.serves(after=_WRITE_SEC)
