@@ -625,10 +625,10 @@ class NodeView:
         """Return the unit as PID 1 last reported it."""
         return self._observed.get(unit) or _unobserved(unit)
 
-    def owner_of(self, unit: UnitName) -> UnitName:
-        """Return the unit of which this one is a part, or else the unit itself."""
+    def owners_of(self, unit: UnitName) -> list[UnitName]:
+        """List the units of which this one is a part, or else the unit itself."""
         observed = () if unit in self.specs else self._observed.values()
-        return next((seen.unit for seen in observed if any(one.unit == unit for one in seen.parts)), unit)
+        return [seen.unit for seen in observed if any(one.unit == unit for one in seen.parts)] or [unit]
 
     def may_be_starting(self, unit: UnitName) -> bool:
         """Whether a unit that was observed to be down may be starting by now."""

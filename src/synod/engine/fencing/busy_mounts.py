@@ -43,11 +43,6 @@ class BusyMounts:
         """Return a clause for an alarm that names the users from the last search, or ""."""
         return f", in use by {self._users[unit]}" if unit in self._users else ""
 
-    def owners(self, unit: UnitName) -> list[UnitName]:
-        """List the units of which a mount is a part, or else the mount itself."""
-        observed = self._view.observed_units.values()
-        return [seen.unit for seen in observed if any(part.unit == unit for part in seen.parts)] or [unit]
-
     def handle(self, client: int, request: MountBusy) -> None:
         """Record the users, and reply SUCCESS if synod-mount-users@ may kill them."""
         status = ExitStatus.FAILURE
@@ -57,7 +52,9 @@ class BusyMounts:
         self._view.outbox.put(Reply(client=client, status=status))
 
     def _may_kill(self, unit: UnitName) -> bool:
-        return all(spec and spec.kills_mount_users for spec in map(self._view.spec, self.owners(unit)))
+        return all(
+            spec and spec.kills_mount_users for spec in map(self._view.spec, self._view.owners_of(unit))
+        )
 
     def has_signalled(self, unit: UnitName) -> bool:
         """Whether the last search has found users of a mount, and was allowed to end them."""

@@ -59,7 +59,7 @@ class Freezing:
 
         A frozen service keeps its mounts busy, so all of them must be reserved.
         """
-        view, owners = self._view, {unit: self._view.owner_of(unit) for unit in left}
+        view, owners = self._view, {unit: self._view.owners_of(unit)[0] for unit in left}
         mounts = [self._is_reserved(owner) for unit, owner in owners.items() if is_mount(unit)]
         if not (mounts and all(mounts)) or view.is_self_fencing or view.is_shutting_down:
             return []
@@ -96,7 +96,7 @@ class Freezing:
 
     def _end_freeze(self, unit: UnitName) -> None:
         """Thaw or kill a unit, once its fate is known."""
-        view, owner = self._view, self._view.owner_of(unit)
+        view, owner = self._view, self._view.owners_of(unit)[0]
         is_covered = view.may_open_gates or (view.is_lease_fresh and owner in view.anchored)
         may_continue = view.grant(owner) is not None and is_covered
         if not (may_continue or self._has_lost(owner) or view.is_shutting_down or view.is_leaving):

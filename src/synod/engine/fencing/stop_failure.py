@@ -115,7 +115,7 @@ class StopFailures:
         """Retry at once after the first failed stop. Later retries keep their delay, to avoid a loop."""
         if self._failures.get(unit) == 1 and self.busy_mounts.has_signalled(unit):
             self._stop_failed.pop(unit, None)
-            self._view.outbox.enqueue(self.busy_mounts.owners(unit))
+            self._view.outbox.enqueue(self._view.owners_of(unit))
             if self._view.is_shutting_down:  # the controller then requests no job
                 self._view.jobs.stop(unit)
 
