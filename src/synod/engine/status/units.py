@@ -83,8 +83,9 @@ def _local_states(node: Node, row: Row) -> States:
 def _reason_without_quorum(node: Node, row: Row) -> str:
     view, unit = node.view, row.unit
     cause = f"no quorum, {node.log_obstacle or f'{view.me} reaches no majority of the voters'}"
-    if unit in view.inert and not view.observed(unit).is_still:
-        return f"{unit} is frozen here until the cluster is back: {cause}; its state elsewhere is unknown"
+    if unit in view.inert and not (seen := view.observed(unit)).is_still:
+        verb = "is frozen" if any(one.is_inert for one in (seen, *seen.parts)) else "stays mounted"
+        return f"{unit} {verb} here until the cluster is back: {cause}; its state elsewhere is unknown"
     if view.observed(unit).is_up:
         return f"{unit} runs here; its state elsewhere is unknown: {cause}"
     if row.grant_on(view.me) is not None and view.must_stop_for_lease(unit):
