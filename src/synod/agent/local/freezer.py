@@ -30,7 +30,7 @@ class Freezer:
     def __init__(self, manager: Manager) -> None:
         self._manager = manager
         self._inert: dict[UnitName, str] = {}
-        """Each with its control group, or with "" if nothing of it is frozen."""
+        """The control group of each inert unit; "" if it has no frozen process."""
 
     def is_inert(self, state: UnitState) -> bool:
         """Return ``LocalUnit.is_inert``. A state from a signal may lack the control group."""

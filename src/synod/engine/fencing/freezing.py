@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Spares the units on reserved disks the kill and the reset at the end of a lease (docs/safety.md, 3.23).
+"""Freezes the units on reserved disks when the lease ends, instead of killing them (docs/safety.md, 3.23).
 
 A unit is *inert* if nothing that is left of it can act on another node: a reserved mount, a service whose
 processes are frozen, or one that only provides a block device. An inert unit needs no watchdog.
@@ -24,7 +24,7 @@ from synod.model.unit_state import LocalUnit, is_mount
 
 REPEAT_USEC: Final = Usec(USEC_PER_SEC)
 RECOVERY_USEC: Final = Usec(30 * USEC_PER_SEC)
-"""How long after the cluster's network a disk may return: the kernel's timeout for a SCSI command."""
+"""How much later than the cluster's network a disk may come back. This is the timeout of a SCSI command."""
 
 
 class Freezing:
@@ -38,7 +38,7 @@ class Freezing:
         self._thaw_at: Usec | None = None
         self._recovered_at = Usec(0)
         self._kill_at: dict[UnitName, Usec] = {}
-        """For the frozen units that wait only for their disks."""
+        """When each frozen unit whose disk still returns errors is killed."""
 
     @property
     def deadline(self) -> Usec | None:
