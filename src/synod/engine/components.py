@@ -61,6 +61,7 @@ from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.locks import Locks
+from synod.engine.node_timers import node_timers
 from synod.engine.sites.agent_stop import AgentStop
 from synod.engine.sites.clients import SiteClients
 from synod.engine.sites.confirmation import Confirmation
@@ -333,9 +334,7 @@ class Components:
         self.site_clients: Final = SiteClients(view, self.proposals)
 
         self._timers: Final[tuple[tuple[Timed, Callable[[], None] | None], ...]] = (
-            (self.budget, self.budget.tick),
-            (self.planning, self.planning.tick),
-            (self.proposals, self.proposals.tick),
+            *node_timers(self, log_core, log),
             (self.barriers, self.barriers.tick),
             (self.mirrors, self.mirrors.tick),
             (self.rechecks, self.rechecks.tick),
@@ -344,9 +343,6 @@ class Components:
             (self.stop_requests, self.stop_requests.tick),
             (self.remote_jobs, self.remote_jobs.tick),
             (self.remote_jobs.health_waits, self.remote_jobs.health_waits.reconcile),
-            (self.departure, self.departure.tick),
-            (self.unresponsive, self.unresponsive.tick),
-            (self.reporter, self.reporter.tick),
             (self.job_notes, self.job_notes.tick),
             (self.stop_failures, self.stop_failures.tick),
             (self.stop_failures.proofs, self.stop_failures.proofs.tick),
@@ -356,27 +352,13 @@ class Components:
             (self.missed_runs, self.missed_runs.tick),
             (self.lease, self.lease.tick),
             (self.pending_starts, self.pending_starts.tick),
-            (self.replica, self.replica.tick),
             (self.watchdog.forced_stops, self.watchdog.forced_stops.tick),
             (self.watchdog.forced_stops.freezing, self.watchdog.forced_stops.freezing.tick),
-            (self.pause, self.pause.tick),
-            (self.roles, self.roles.tick),
-            (self.delays, self.delays.tick),
-            (self.tenures, self.tenures.tick),
-            (self.ticket_leases, self.ticket_leases.tick),
             (self.deadman, self.deadman.tick),
-            (self.agent_stop, self.agent_stop.tick),
-            (self.leader_tasks, lambda: self.leader_tasks.tick(log_core.voters, log_core.learners, log.lag)),
             (self.elections, None),
             (self.node_checks, None),
             (self.floating, None),
             (self.provider_starts, None),
-            (self.locks, None),
-            (self.manual_fencing, None),
-            (self.site, None),
-            (self.site_clients, None),
-            (self.failure_detector, None),
-            (self.switch_off, None),
         )
         """Each component with a timer, and what to call at its deadline.
 

@@ -279,7 +279,11 @@ class Node:
     @property
     def deadline(self) -> Usec | None:
         """The time at which the host must call step() with a Tick; None if no timer is running."""
-        return sooner(self.log_core.deadline, self._components_deadline)
+        return sooner(self.log_core.deadline, self._own_deadline)
+
+    @property
+    def _own_deadline(self) -> Usec | None:
+        return sooner(self._components_deadline, self.view.timers.deadline)
 
     def resume_locks(self, locks: tuple[LocalLock, ...]) -> None:
         """Take over the descriptors of an earlier agent. The host must call this before the first step."""
@@ -300,7 +304,8 @@ class Node:
         self._components.proposals.set_time(now)
         self._components.budget.begin_step()
         self._was_complete = self._components.reporter.is_complete
-        is_early = self._components_deadline is None or now < self._components_deadline
+        deadline = self._own_deadline
+        is_early = deadline is None or now < deadline
         self._handle(event)
         is_minor = events.is_for_the_log(event) or (self.view.is_child and events.is_about_a_peer(event))
         if is_early and is_minor and not self._log.drive(self):
@@ -419,6 +424,7 @@ class Node:
         now, deadline = self.view.now, self.log_core.deadline
         if deadline is not None and deadline <= now:
             self._log.post(log_events.Tick())
+        self.view.timers.fire(now)
         if self._components_deadline is not None and self._components_deadline <= now:
             self._components.tick(now)
         if self.view.is_witness:

@@ -3,6 +3,7 @@
 
 - view: the state that all components read.
 - outbox: the effects of a step, and the units that still need reconciling.
+- timers: when each component has work next.
 - budget: how many of those units one step reconciles.
 - row_index: the units that a component has to look at, without a scan of all units.
 - job_tracker: this node's requests to PID 1.

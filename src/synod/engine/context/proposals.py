@@ -15,7 +15,7 @@ While one of two machines is alone, it holds its changes of the desired state ba
 sent can be canceled, with a definite outcome.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Final
 
@@ -68,6 +68,8 @@ class Proposals:
         self._pending: dict[int, _Pending] = {}
         self._desired: dict[UnitName, tuple[int, Desired]] = {}
         """The desired state last proposed for each unit, with the proposal's number."""
+        self._keyed: dict[Hashable, None] = {}
+        """The keys of the pending proposals from ensure()."""
         self._now = Usec(0)
         self.latency: Final = Histogram()
         """The times from put() until the entry was applied, of the commands that were not refused."""
@@ -115,6 +117,33 @@ class Proposals:
         )
         self._send(self._sequence, proposal)
         return self._sequence
+
+    def ensure(
+        self,
+        key: Hashable,
+        command: Command,
+        settled: Settled | None = None,
+        *,
+        timeout_usec: Usec = TIMEOUT_USEC,
+    ) -> None:
+        """Like put(), but do nothing while a proposal with this key is pending.
+
+        So a reconcile() can call this for as long as the state lacks what the command adds. A key is usually
+        the component, or a tuple that begins with it.
+        """
+
+        def ended(change: Change | None) -> None:
+            del self._keyed[key]
+            if settled is not None:
+                settled(change)
+
+        if key not in self._keyed:
+            self._keyed[key] = None
+            self.put(command, ended, timeout_usec=timeout_usec)
+
+    def is_pending(self, key: Hashable) -> bool:
+        """Whether a proposal from ensure() with this key is not settled yet."""
+        return key in self._keyed
 
     def withdraw(self, number: int) -> None:
         """Stop retrying a pending proposal and settle it as unknown. It may be in the log already."""

@@ -5,7 +5,7 @@ Every field has one owner, and no other component writes it. The owner of a valu
 method. The owner of a table keeps the table, and passes a read-only reference to a ``share_`` method once.
 tests/test_ownership.py checks that only one module calls each of these methods.
 
-Components act through ``NodeView.outbox`` and ``NodeView.jobs``.
+Components act through ``NodeView.outbox``, ``NodeView.jobs`` and ``NodeView.timers``.
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
@@ -19,6 +19,7 @@ from synod.engine.context.job_tracker import JobTracker
 from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
 from synod.engine.context.row_index import RowIndex, ValueT
+from synod.engine.context.timers import Timers
 from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
 from synod.model.levels import OLDEST_LEVEL, SUPPORTED_LEVEL, level_of, upgrade_hint
@@ -67,6 +68,8 @@ class NodeView:
         """The feature level that this agent supports."""
         self.outbox: Final = Outbox(me)
         self.jobs: Final = JobTracker(self.outbox, stops, lambda: self.now, self.observed)
+        self.timers: Final = Timers()
+        self._unit_tables: Final[list[dict[UnitName, Any]]] = []
         self.now = Usec(0)
         self.state = ClusterState()
         self._indexes: Final[list[RowIndex[Any]]] = []
@@ -204,6 +207,8 @@ class NodeView:
         for name in (unit, hold_of(unit), pending_of(unit), mirror_of(unit), bound_of(unit)):
             if self.observed(name).is_gone:
                 self._observed.pop(name, None)
+        for table in self._unit_tables:
+            table.pop(unit, None)
 
     # Owned by fencing/watchdog.py
 
@@ -620,6 +625,16 @@ class NodeView:
         return spec is not None and spec.stops_without_quorum and not self.state.is_paused
 
     # Units on this node
+
+    def unit_table(self) -> dict[UnitName, Any]:
+        """Return a new table by unit, which drops the entry of a forgotten template instance by itself."""
+        table: dict[UnitName, Any] = {}
+        self._unit_tables.append(table)
+        return table
+
+    def wake(self, owner: object, unit: UnitName, at: Usec | None) -> None:
+        """Queue a unit at a time, in place of the last time that ``owner`` has given for it."""
+        self.timers.set((owner, unit), at, lambda: self.outbox.enqueue([unit]))
 
     def observed(self, unit: UnitName) -> LocalUnit:
         """Return the unit as PID 1 last reported it."""
