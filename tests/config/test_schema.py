@@ -18,12 +18,6 @@ def test_every_default_is_what_its_parser_makes_of_it():
             assert row.parse(row.default_text) == row.default, row.key
 
 
-def test_names_follow_from_each_other():
-    for row in SETTINGS:
-        key = "".join(part.capitalize() for part in row.field.removesuffix("_usec").split("_"))
-        assert row.key == (f"{key}Sec" if row.field.endswith("_usec") else key)
-
-
 def test_a_file_that_states_every_default_changes_nothing(tmp_path):
     (tmp_path / "etc/synod").mkdir(parents=True)
     lines = [f"[{row.section}]\n{row.key}={row.default_text}" for row in SETTINGS]

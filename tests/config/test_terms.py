@@ -2,14 +2,15 @@
 """synod.config.terms: parsing of scores, counts, conditions and preferences."""
 
 import contextlib
+from functools import partial
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from synod.config.keys import SCALAR_KEYS, TERM_KEYS, parse_value
 from synod.config.terms import (
     parse_condition,
-    parse_failure_limit,
     parse_instances,
     parse_preference,
     parse_score,
@@ -30,12 +31,16 @@ def test_what_is_no_score(text):
 
 
 def test_counts():
-    assert (parse_instances("all"), parse_instances("1024"), parse_failure_limit("0")) == (None, 1024, 0)
+    assert (parse_instances("all"), parse_instances("1024"), parse_value("FailureLimit", "0")) == (
+        None,
+        1024,
+        0,
+    )
     assert parse_stickiness("INFINITY") == INFINITY
     with pytest.raises(ValueError, match="write 0 or more"):
         parse_stickiness("-1")
     with pytest.raises(ValueError, match="from 0 to 1000"):
-        parse_failure_limit("1001")
+        parse_value("FailureLimit", "1001")
 
 
 @pytest.mark.parametrize("text", ["rack=r1", "rack!=r1", "ram<64", "ram<=64", "ram>64.5", "ram>=-1"])
@@ -124,7 +129,7 @@ def test_what_is_no_preference(text):
         parse_preference(text)
 
 
-PARSERS = (parse_condition, parse_preference, parse_score, parse_instances, parse_failure_limit)
+PARSERS = [partial(parse_value, key) for key in TERM_KEYS | SCALAR_KEYS]
 
 
 @given(st.text(max_size=40), st.sampled_from(PARSERS))

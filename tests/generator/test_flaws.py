@@ -11,8 +11,12 @@ from synod.config.keys import KEYS
 from synod.config.specifiers import Host
 from synod.config.verify.files import generator_run
 from synod.config.verify.linter import errors, ungated_errors, verify
-from synod.early.gating import OWN_KEYS
+from synod.early.address.owner import INHERITED_KEYS, PLACING_KEYS
+from synod.early.gating import OWN_KEYS, PULLING, SHARE_KEYS
+from synod.early.generator.annotation import LISTS, PLACE_KEYS
 from synod.early.unit_syntax import FILE_BYTES_MAX
+from synod.model.spec import SPEC_KEYS, keys_of
+from synod.model.spec_keys import Syntax, Trait
 from tests.config.units import load_units
 from tests.generator.test_fixtures import run
 
@@ -140,10 +144,16 @@ def test_the_agent_closes_the_gate_for_a_misnamed_file(
     assert list(found) == (["db.service"] if is_closed else [])
 
 
-def test_every_key_is_known_as_ours_or_as_systemds() -> None:
+def test_the_lists_of_early_agree_with_the_declared_keys() -> None:
+    """early/ cannot import the declarations."""
     of_systemd = (
         "After Before Requires Wants BindsTo Requisite Upholds PartOf Conflicts PropagatesStopTo "
         "StopPropagatedFrom PropagatesReloadTo ReloadPropagatedFrom OnFailure OnSuccess "
         "StopWhenUnneeded Priority"
     )
     assert sorted(KEYS) == sorted((*OWN_KEYS, *of_systemd.split()))
+    assert {*INHERITED_KEYS} <= SPEC_KEYS.keys()
+    assert {*PLACING_KEYS} <= keys_of(Trait.PLACING).keys()
+    assert {*PLACE_KEYS} == {*keys_of(Syntax.INSTANCES, Syntax.NODES, Syntax.CONDITIONS)}
+    assert {*SHARE_KEYS, *PULLING, *LISTS} <= keys_of(Syntax.UNITS).keys()
+    assert keys_of(Trait.NEED).keys() <= {*SHARE_KEYS}

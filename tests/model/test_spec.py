@@ -4,16 +4,18 @@
 import subprocess
 import sys
 from dataclasses import fields, replace
+from operator import attrgetter
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
 from synod.model.placement import AMOUNT_MAX, Affinity, Share, Spread, Use
-from synod.model.spec import NODE_LISTS, UNIT_LISTS, Reaction, UnitSpec, digest
+from synod.model.spec import SPEC_KEYS, UNIT_LISTS, UnitSpec, digest
+from synod.model.spec_keys import Syntax
 
 WEB = UnitName("web.service")
 DB = UnitName("db.service")
@@ -21,111 +23,60 @@ CACHE = UnitName("cache.service")
 APP = UnitName("app.service")
 
 unit_names = st.from_regex(r"[a-z]{1,8}(@[a-z]{0,3})?\.(service|target|mount)", fullmatch=True).map(UnitName)
-unit_lists = st.lists(unit_names, unique=True, max_size=4).map(tuple)
 node_names = st.from_regex(r"[a-z][a-z0-9]{0,5}", fullmatch=True).map(NodeName)
-node_lists = st.lists(node_names, unique=True).map(tuple)
 words = st.sampled_from(["a", "b", "rack", "name", "role"])
 scores = st.integers(-INFINITY, INFINITY)
 operators = st.sampled_from([Operator.EQUAL, Operator.UNEQUAL])
-companies = st.lists(
-    st.builds(Affinity, unit=unit_names, score=st.integers(1, INFINITY - 1)),
-    unique_by=lambda company: company.unit,
-    max_size=2,
-).map(tuple)
-specs = st.builds(
-    UnitSpec,
-    unit=unit_names,
-    after=unit_lists,
-    before=unit_lists,
-    requires=unit_lists,
-    wants=unit_lists,
-    binds_to=unit_lists,
-    colocate_with=unit_lists,
-    separate_from=unit_lists,
-    nodes=node_lists,
-    instances=st.none() | st.integers(1, 1024),
-    dependency_timeout_usec=st.integers(1, 10**12).map(Usec),
-    avoid_nodes=node_lists,
-    where=st.lists(
-        st.builds(Condition, attribute=words, operator=operators, value=words),
-        unique=True,
-        max_size=3,
-    ).map(tuple),
-    prefer=st.lists(
-        st.builds(Preference, attribute=words, value=words, score=scores),
-        unique_by=lambda preference: preference.term,
-        max_size=3,
-    ).map(tuple),
-    stickiness=st.integers(0, INFINITY),
-    priority=scores,
-    failure_limit=st.integers(0, 1000),
-    stops_rogue_copies=st.booleans(),
-    stops_when_unneeded=st.booleans(),
-    **dict.fromkeys(UNIT_LISTS[7:], unit_lists),
-    shares=st.lists(
-        st.builds(Share, unit=unit_names, count=st.integers(1, 1024)),
-        unique_by=lambda share: share.unit,
-        max_size=2,
-    ).map(tuple),
-    uses=st.lists(
-        st.builds(Use, attribute=words, amount=st.integers(1, AMOUNT_MAX)),
-        unique_by=lambda use: use.attribute,
-        max_size=2,
-    ).map(tuple),
-    spread=st.lists(
-        st.builds(Spread, attribute=words, most=st.integers(0, 1024)),
-        unique_by=lambda spread: spread.attribute,
-        max_size=2,
-    ).map(tuple),
-    failure_expire_usec=st.integers(1, 10**12).map(Usec),
-    prefer_with=companies,
-    prefer_apart=companies,
-    is_managed=st.booleans(),
-    fails_back=st.booleans(),
-    has_influence=st.booleans(),
-    absent_tickets=st.lists(words, unique=True, max_size=2).map(tuple),
-    tickets=st.lists(words, unique=True, max_size=2).map(tuple),
-    stops_without_ticket=st.booleans(),
-    fences_without_ticket=st.booleans(),
-    when_failed=st.sampled_from(Reaction),
-    fences_when_stuck=st.booleans(),
-    shutdown_wait_usec=st.none() | st.integers(0, 9),
-    starts_first=st.booleans(),
-    stops_without_quorum=st.booleans(),
-    health_check=st.sampled_from(["", "true", "test -e /x"]),
-    health_interval_usec=st.integers(1, 9),
-    health_timeout_usec=st.integers(1, 9),
-    health_threshold=st.integers(1, 9),
-    health_rise=st.integers(1, 9),
-    node_check=st.sampled_from(["", "fit"]),
-    failback_delay_usec=st.integers(0, 9),
-    kills_mount_users=st.booleans(),
-    stays_with_data=st.booleans(),
-    retries_after_expiry=st.booleans(),
-)
-OTHERS = {
-    "where": Condition(attribute="zzzz", operator=Operator.LESS, value="1"),
-    "tickets": "zzzz",
-    "absent_tickets": "zzzz",
-    "prefer": Preference(attribute="zzzz", value="x", score=1),
-    "uses": Use(attribute="zzzz", amount=1),
-    "spread": Spread(attribute="zzzz"),
-    "prefer_with": Affinity(unit=UnitName("zzzz-other.slice"), score=1),
-    "prefer_apart": Affinity(unit=UnitName("zzzz-other.slice"), score=1),
-    "shares": Share(unit=UnitName("zzzz-other.slice"), count=2),
+spans = st.integers(1, 10**12)
+
+
+def lists(items, subject=lambda item: item):
+    return st.lists(items, unique_by=subject, max_size=3).map(tuple)
+
+
+VALUES = {
+    Syntax.UNITS: lists(unit_names),
+    Syntax.NODES: lists(node_names),
+    Syntax.TICKETS: lists(words),
+    Syntax.CONDITIONS: lists(st.builds(Condition, attribute=words, operator=operators, value=words)),
+    Syntax.PREFERENCES: lists(
+        st.builds(Preference, attribute=words, value=words, score=scores), attrgetter("term")
+    ),
+    Syntax.USES: lists(
+        st.builds(Use, attribute=words, amount=st.integers(1, AMOUNT_MAX)), attrgetter("attribute")
+    ),
+    Syntax.SPREADS: lists(
+        st.builds(Spread, attribute=words, most=st.integers(0, 1024)), attrgetter("attribute")
+    ),
+    Syntax.AFFINITIES: lists(
+        st.builds(Affinity, unit=unit_names, score=st.integers(1, INFINITY - 1)), attrgetter("unit")
+    ),
+    Syntax.BOOLEAN: st.booleans(),
+    Syntax.INSTANCES: st.none() | st.integers(1, 1024),
+    Syntax.SCORE: scores,
+    Syntax.BONUS: st.integers(0, INFINITY),
+    Syntax.TIMEOUT: spans,
+    Syntax.INTERVAL: spans,
+    Syntax.DELAY: st.just(0) | spans,
+    Syntax.WAIT: st.sampled_from([None, 0]) | spans,
+    Syntax.COMMAND: st.sampled_from(["", "true", "test -e /x"]),
+    Syntax.ATTRIBUTE: st.sampled_from(["", "fit"]),
 }
-NUMBERS = (
-    "stickiness",
-    "priority",
-    "failure_limit",
-    "failure_expire_usec",
-    "dependency_timeout_usec",
-    "health_interval_usec",
-    "health_timeout_usec",
-    "health_threshold",
-    "health_rise",
-    "failback_delay_usec",
-)
+
+
+def values_of(syntax):
+    if isinstance(syntax, Syntax):
+        return VALUES[syntax]
+    return st.sampled_from(syntax if isinstance(syntax, range) else list(syntax.values()))
+
+
+FIELDS = {one.field: values_of(one.syntax) for one in SPEC_KEYS.values()} | {
+    "unit": unit_names,
+    "shares": lists(st.builds(Share, unit=unit_names, count=st.integers(1, 1024)), attrgetter("unit")),
+    "absent_tickets": lists(words),
+    "fences_without_ticket": st.booleans(),
+}
+specs = st.builds(UnitSpec, **FIELDS | {"is_floating": st.just(False)})
 
 
 def test_a_unit_without_keys_is_one_copy_anywhere():
@@ -228,32 +179,14 @@ def test_equal_digests_exactly_for_equal_specs(one, other):
     assert (digest(one) == digest(other)) == (one == other)
 
 
-@given(specs)
-def test_every_field_counts(spec):
-    per_node = replace(spec, instances=None)
-    assert digest(replace(per_node, is_floating=True)) != digest(per_node)
-    for field in (one for one in fields(spec) if one.name != "is_floating"):
-        value = getattr(spec, field.name)
-        if field.name in UNIT_LISTS:
-            changed = replace(spec, **{field.name: (*value, UnitName("zzzz-other.slice"))})
-        elif field.name in NODE_LISTS:
-            changed = replace(spec, **{field.name: (*value, NodeName("zzzz-other"))})
-        elif field.name in OTHERS:
-            changed = replace(spec, **{field.name: (*value, OTHERS[field.name])})
-        elif field.name in ("instances", "shutdown_wait_usec"):
-            changed = replace(spec, **{field.name: 1 if value is None else None})
-        elif isinstance(value, bool):
-            changed = replace(spec, **{field.name: not value})
-        elif field.name == "when_failed":
-            changed = replace(spec, when_failed=next(one for one in Reaction if one is not value))
-        elif field.name in ("health_check", "node_check"):
-            changed = replace(spec, **{field.name: f"{value}x"})
-        elif field.name == "unit":
-            changed = replace(spec, unit=UnitName("zzzz-other.slice"))
-        else:
-            assert field.name in NUMBERS
-            changed = replace(spec, **{field.name: value + 1 if value < 1000 else value - 1})
-        assert digest(changed) != digest(spec)
+@pytest.mark.parametrize("name", [one.name for one in fields(UnitSpec)])
+@settings(max_examples=10)
+@given(data=st.data())
+def test_every_field_counts(name, data):
+    plain = UnitSpec(unit=WEB, instances=None if name == "is_floating" else 1)
+    values = data.draw(st.lists(FIELDS[name], min_size=2, max_size=2, unique=True))
+    one, other = (replace(plain, **{name: value}) for value in values)
+    assert digest(one) != digest(other)
 
 
 def test_order_of_a_list_counts():

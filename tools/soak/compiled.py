@@ -47,6 +47,8 @@ IMPLEMENTATIONS: Final = {
 """The classes that implement each protocol in a fuzz run. mypyc refuses the copy if a class is missing."""
 REMEMBERED: Final = ("synod.model.encoding.decode_command", "synod.model.spec.digest")
 """Pure functions to cache: every node calls them with the same arguments, and again after each restart."""
+_MAKERS: Final = {"field": "", "key": "()"}
+"""The functions that make a field of a dataclass, and the default of such a field unless they get one."""
 
 _SETUP: Final = """
 from setuptools import setup
@@ -199,14 +201,15 @@ def _fields(record: ast.ClassDef) -> Iterator[tuple[str, str, ast.expr | None]]:
 def _constructor(record: ast.ClassDef, *, is_kw_only: bool) -> str:
     parameters, body = ["self"], ["pass"]
     for name, hint, value in _fields(record):
-        is_field = isinstance(value, ast.Call) and ast.unparse(value.func) == "field"
+        maker = ast.unparse(value.func) if isinstance(value, ast.Call) else ""
         if _option(value, "init") == "False":
             continue
         if factory := _option(value, "default_factory"):
             parameters.append(f"{name}: {hint} | None = None")
             body.append(f"self.{name} = {factory}() if {name} is None else {name}")
         else:
-            default = _option(value, "default") if is_field else value and ast.unparse(value)
+            default = _option(value, "default") if maker in _MAKERS else value and ast.unparse(value)
+            default = default or _MAKERS.get(maker)
             parameters.append(f"{name}: {hint} = {default}" if default else f"{name}: {hint}")
             body.append(f"self.{name} = {name}")
     if any(isinstance(part, ast.FunctionDef) and part.name == "__post_init__" for part in record.body):

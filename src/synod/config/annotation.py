@@ -24,7 +24,7 @@ from synod.config.keys import (
     SYSTEMD_KEYS,
     TERM_KEYS,
     UNIT_KEYS,
-    Term,
+    parse_value,
 )
 from synod.config.secrets import HIDDEN, has_password
 from synod.config.specifiers import Host, expand
@@ -46,18 +46,14 @@ from synod.early.unit_syntax import COMMENTS, Assignment, IniFile, boolean_setti
 from synod.model.attributes import Condition, Preference
 from synod.model.commands import COMMAND_BYTES_MAX
 from synod.model.placement import Affinity, Share, Spread, Use
-from synod.model.spec import NAMES_MAX, NEGATION, UnitSpec
+from synod.model.spec import NAMES_MAX, NEGATION, UnitSpec, keys_of
+from synod.model.spec_keys import Trait
+
+Term = Condition | Preference | Use | Spread | Affinity
 
 SPEC_BYTES_MAX: Final = COMMAND_BYTES_MAX // 2
 """The limit on the lists of an annotation, which must fit into one entry of the log."""
-_NOT_FOR_FLOATING: Final = (
-    "when_failed",
-    "failure_limit",
-    "fences_when_stuck",
-    "shutdown_wait_usec",
-    "stops_without_quorum",
-    "starts_first",
-)
+_NOT_FOR_FLOATING: Final = tuple(keys_of(Trait.OF_LOG).values())
 """The fields that a floating unit does not take from [Defaults], because they could keep it down."""
 _ITEM_BYTES: Final = 32
 """More than the encoding adds to the text of a list item."""
@@ -275,14 +271,14 @@ class _Reader:
 
     def extend_terms(self, assignment: Assignment, file: str) -> None:
         """Add the terms of an assignment. A later term replaces an earlier term with the same subject."""
-        key, parse = assignment.key, TERM_KEYS[assignment.key][1]
+        key = assignment.key
         terms, names = self.terms.setdefault(key, {}), self.lists.setdefault(key, {})
         if not assignment.value:
             terms.clear()
             names.clear()
         for word in words(assignment.value):
             try:
-                term = parse(expand(word, self.unit, self.host))
+                term: Term = parse_value(key, expand(word, self.unit, self.host))
                 problem = self.unit_problem(term.unit) if isinstance(term, Affinity) else ""
             except ValueError as error:
                 problem = str(error)
@@ -302,14 +298,14 @@ class _Reader:
 
     def scalar(self, assignment: Assignment, file: str) -> None:
         key, value = assignment.key, assignment.value
-        name, parse = SCALAR_KEYS[key]
+        name = SCALAR_KEYS[key]
         self.scalars[key] = Mention(key=key, value=value, file=file, line=assignment.line)
         self.values.pop(name, None)
         if key == "LossPolicy":
             self.values["fences_without_ticket"] = value == "fence"
         if value:
             try:
-                self.values[name] = parse(value)
+                self.values[name] = parse_value(key, value)
             except ValueError as error:
                 self.complain_of_value(file, assignment, value, str(error))
 
@@ -401,9 +397,11 @@ class _Reader:
     def spec(self, mentions: Sequence[Mention], shares: tuple[Share, ...]) -> UnitSpec:
         """Build the UnitSpec. The parsers have already rejected every value that UnitSpec refuses."""
         fields: dict[str, Any] = {**self.host.defaults, "shares": shares}
+        if self.values.get("is_floating"):
+            fields = {name: value for name, value in fields.items() if name not in _NOT_FOR_FLOATING}
         for key, name in LIST_KEYS.items():
             fields[name] = tuple(mention.value for mention in mentions if mention.key == key)
-        for key, (name, _) in TERM_KEYS.items():
+        for key, name in TERM_KEYS.items():
             fields[name] = tuple(self.terms.get(key, {}).values())
         tickets = fields["tickets"]
         fields["tickets"] = tuple(word for word in tickets if not word.startswith(NEGATION))
@@ -412,8 +410,7 @@ class _Reader:
             self.values["health_check"] = HIDDEN
         fields |= self.values
         if fields.get("is_floating"):
-            kept = {name: value for name, value in fields.items() if name not in _NOT_FOR_FLOATING}
-            fields = {**kept, **self.values, "instances": None}
+            fields["instances"] = None
         return UnitSpec(unit=self.unit, **fields)
 
     def implicit_after(self) -> list[Mention]:

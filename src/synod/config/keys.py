@@ -1,123 +1,58 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The keys of ``[X-Synod]``, each with the UnitSpec field that it sets and the parser of its value.
+"""Parses and formats the values of the keys of ``[X-Synod]``, which the fields of UnitSpec declare."""
 
-A new key needs an entry here, a field in UnitSpec, and a paragraph in synod-unit(5).
-"""
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
-from collections.abc import Callable
-from typing import Final
-
-from synod.config.terms import (
-    parse_affinity,
-    parse_check_interval,
-    parse_command,
-    parse_condition,
-    parse_delay,
-    parse_failure_limit,
-    parse_instances,
-    parse_loss_policy,
-    parse_move_mode,
-    parse_node_check,
-    parse_node_shutdown,
-    parse_preference,
-    parse_quorum_loss,
-    parse_reaction,
-    parse_rogue_copy,
-    parse_score,
-    parse_spread,
-    parse_stickiness,
-    parse_stop_failure,
-    parse_threshold,
-    parse_use,
-    parse_yes_no,
-)
+from synod.base.usec import Usec, format_span
+from synod.config import terms
 from synod.config.values import parse_timeout
-from synod.model.attributes import Condition, Preference
-from synod.model.placement import Affinity, Spread, Use
+from synod.early.gating import SHARE_KEYS
+from synod.model.spec import HEALTH_INTERVAL_OFF, NEGATION, SPEC_KEYS, keys_of
+from synod.model.spec_keys import Syntax
 
-LIST_KEYS: Final[dict[str, str]] = {
-    "After": "after",
-    "Before": "before",
-    "Requires": "requires",
-    "Wants": "wants",
-    "BindsTo": "binds_to",
-    "Requisite": "requisite",
-    "Upholds": "upholds",
-    "PartOf": "part_of",
-    "Conflicts": "conflicts",
-    "PropagatesStopTo": "propagates_stop_to",
-    "StopPropagatedFrom": "stop_propagated_from",
-    "PropagatesReloadTo": "propagates_reload_to",
-    "ReloadPropagatedFrom": "reload_propagated_from",
-    "OnFailure": "on_failure",
-    "OnSuccess": "on_success",
-    "RequiresAny": "requires_any",
-    "AfterAny": "after_any",
-    "StopAfter": "stop_after",
-    "Serialize": "serialize",
-    "ColocateWith": "colocate_with",
-    "SeparateFrom": "separate_from",
-    "Nodes": "nodes",
-    "AvoidNodes": "avoid_nodes",
-    "Ticket": "tickets",
+
+def _format_interval(span: Usec) -> str:
+    return "infinity" if span == HEALTH_INTERVAL_OFF else format_span(span)
+
+
+def _format_wait(span: Usec | None) -> str:
+    return "wait" if span is None else f"wait:{format_span(span)}" if span else "move"
+
+
+_TERMS: Final[dict[Syntax, Callable[[str], Any]]] = {
+    Syntax.CONDITIONS: terms.parse_condition,
+    Syntax.PREFERENCES: terms.parse_preference,
+    Syntax.USES: terms.parse_use,
+    Syntax.SPREADS: terms.parse_spread,
+    Syntax.AFFINITIES: terms.parse_affinity,
 }
+"""The parser of one word of a list. A term formats itself."""
+_SCALARS: Final[dict[Syntax, tuple[Callable[[str], Any], Callable[[Any], str]]]] = {
+    Syntax.BOOLEAN: (terms.parse_yes_no, lambda value: "yes" if value else "no"),
+    Syntax.INSTANCES: (terms.parse_instances, lambda count: str(count or "all")),
+    Syntax.SCORE: (terms.parse_score, str),
+    Syntax.BONUS: (terms.parse_stickiness, str),
+    Syntax.TIMEOUT: (parse_timeout, format_span),
+    Syntax.INTERVAL: (terms.parse_check_interval, _format_interval),
+    Syntax.DELAY: (terms.parse_delay, format_span),
+    Syntax.WAIT: (terms.parse_node_shutdown, _format_wait),
+    Syntax.COMMAND: (terms.parse_command, str),
+    Syntax.ATTRIBUTE: (terms.parse_node_check, str),
+}
+"""The parser and the formatter of a single value."""
+
+LIST_KEYS: Final = keys_of(Syntax.UNITS, Syntax.NODES, Syntax.TICKETS)
 """Key -> field of UnitSpec, for the keys that take a list of names."""
-
-NODE_KEYS: Final = ("Nodes", "AvoidNodes")
-"""The keys that name nodes instead of units."""
-
-Term = Condition | Preference | Use | Spread | Affinity
-
-TERM_KEYS: Final[dict[str, tuple[str, Callable[[str], Term]]]] = {
-    "Where": ("where", parse_condition),
-    "Prefer": ("prefer", parse_preference),
-    "Uses": ("uses", parse_use),
-    "Spread": ("spread", parse_spread),
-    "PreferWith": ("prefer_with", parse_affinity),
-    "PreferApart": ("prefer_apart", parse_affinity),
-}
-"""Key -> (field of UnitSpec, parser of one word), for the keys that take a list of terms."""
-
-UNIT_KEYS: Final = (
-    *(key for key in LIST_KEYS if key not in (*NODE_KEYS, "Ticket")),
-    "PreferWith",
-    "PreferApart",
-)
+TERM_KEYS: Final = keys_of(*_TERMS)
+"""The same for the keys that take a list of terms."""
+SCALAR_KEYS: Final = {key: one.field for key, one in SPEC_KEYS.items() if one.default != ()}
+"""The same for the keys whose last assignment wins."""
+NODE_KEYS: Final = tuple(keys_of(Syntax.NODES))
+"""The keys that name nodes."""
+UNIT_KEYS: Final = tuple(keys_of(Syntax.UNITS, Syntax.AFFINITIES))
 """The keys that name units."""
-
-SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
-    "Instances": ("instances", parse_instances),
-    "Stickiness": ("stickiness", parse_stickiness),
-    "Priority": ("priority", parse_score),
-    "FailureLimit": ("failure_limit", parse_failure_limit),
-    "FailureExpireSec": ("failure_expire_usec", parse_timeout),
-    "FailureRetry": ("retries_after_expiry", parse_yes_no),
-    "StopWhenUnneeded": ("stops_when_unneeded", parse_yes_no),
-    "RogueCopy": ("stops_rogue_copies", parse_rogue_copy),
-    "DependencyTimeoutSec": ("dependency_timeout_usec", parse_timeout),
-    "Manage": ("is_managed", parse_yes_no),
-    "Failback": ("fails_back", parse_yes_no),
-    "FailbackDelaySec": ("failback_delay_usec", parse_delay),
-    "Influence": ("has_influence", parse_yes_no),
-    "LossPolicy": ("stops_without_ticket", parse_loss_policy),
-    "OnUnitFailure": ("when_failed", parse_reaction),
-    "OnStopFailure": ("fences_when_stuck", parse_stop_failure),
-    "OnNodeShutdown": ("shutdown_wait_usec", parse_node_shutdown),
-    "MoveMode": ("starts_first", parse_move_mode),
-    "OnQuorumLoss": ("stops_without_quorum", parse_quorum_loss),
-    "AllowOverlap": ("is_floating", parse_yes_no),
-    "HealthCheck": ("health_check", parse_command),
-    "HealthCheckIntervalSec": ("health_interval_usec", parse_check_interval),
-    "HealthCheckTimeoutSec": ("health_timeout_usec", parse_timeout),
-    "HealthCheckThreshold": ("health_threshold", parse_threshold),
-    "HealthCheckRise": ("health_rise", parse_threshold),
-    "NodeCheck": ("node_check", parse_node_check),
-    "KillMountUsers": ("kills_mount_users", parse_yes_no),
-    "StayWithData": ("stays_with_data", parse_yes_no),
-}
-"""Key -> (field of UnitSpec, parser), for the keys whose last assignment wins."""
-
-KEYS: Final = (*LIST_KEYS, *TERM_KEYS, *SCALAR_KEYS, "Address")
+KEYS: Final = (*SPEC_KEYS, "Address")
 """Address= has no field: it adds to the dependencies (early/address/owner.py)."""
 
 SYSTEMD_KEYS: Final = ("JoinsNamespaceOf", "RequiresMountsFor", "WantsMountsFor")
@@ -144,3 +79,40 @@ HOMES: Final = (
     ("Install", ("WantedBy", "RequiredBy", "Also", "Alias")),
 )
 """systemd's keys, by section, that end up in [X-Synod] when that header is inserted above them."""
+
+
+def parse_value(key: str, text: str) -> Any:
+    """Parse a single value, or a word of a list of terms. Raises ValueError with a message for the user."""
+    syntax = SPEC_KEYS[key].syntax
+    if isinstance(syntax, Syntax):
+        return _TERMS[syntax](text) if syntax in _TERMS else _SCALARS[syntax][0](text)
+    return terms.parse_count(syntax, text) if isinstance(syntax, range) else terms.parse_word(syntax, text)
+
+
+def format_value(key: str, value: Any) -> str:
+    """Format the value of a key's field as in a unit file."""
+    syntax = SPEC_KEYS[key].syntax
+    if isinstance(syntax, Syntax):
+        return _SCALARS[syntax][1](value) if syntax in _SCALARS else " ".join(map(str, value))
+    words = () if isinstance(syntax, range) else syntax.items()
+    return next((word for word, meant in words if meant == value), str(value))
+
+
+def assignments(spec: Mapping[str, Any]) -> dict[str, str]:
+    """Return the value of each key as it would be written in a unit file. Defaults are included.
+
+    ``spec`` has the fields of UnitSpec, with the items of lists as text. An empty value is omitted, and
+    so is a key whose field an agent of another version lacks.
+    """
+    fields = LIST_KEYS | TERM_KEYS | SCALAR_KEYS
+    values = {key: spec[field] for key, field in fields.items() if field in spec}
+    shares = {terms.split_share(text)[1]: text for text in spec.get("shares", ())}
+    values |= {key: [shares.get(one, one) for one in values[key]] for key in SHARE_KEYS if key in values}
+    if absent := spec.get("absent_tickets"):
+        values["Ticket"] = [*values["Ticket"], *(NEGATION + one for one in absent)]
+    if spec.get("is_floating"):
+        values["Instances"] = 1
+    found = {key: format_value(key, value) for key, value in values.items()}
+    if spec.get("fences_without_ticket"):
+        found["LossPolicy"] = "fence"
+    return {key: text for key, text in found.items() if text}

@@ -7,17 +7,19 @@ A test compares the man page with this table. ``settings`` finds and reads the f
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from functools import cached_property
+from typing import Any, Final, TypeVar
 
 from synod.base.links import parse_addresses
 from synod.base.usec import USEC_PER_SEC, Usec, format_span, parse_span
-from synod.config.keys import SCALAR_KEYS
-from synod.config.terms import parse_condition
+from synod.config.keys import SCALAR_KEYS, format_value, parse_value
+from synod.config.terms import parse_yes_no
 from synod.config.values import choice, parse_path, parse_port, parse_prefix, parse_timeout, parse_urls
-from synod.early.unit_syntax import parse_boolean, words
+from synod.early.unit_syntax import words
 from synod.log.protocol.timing import Timing
 from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
-from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT, FAILURE_EXPIRE_DEFAULT
+from synod.model.spec import SPEC_KEYS, keys_of
+from synod.model.spec_keys import Trait
 
 Value = str | int | Usec
 
@@ -31,9 +33,10 @@ LEASE_MAX: Final = Usec(300 * USEC_PER_SEC)
 """A little more than three times the 90 s that systemd allows its generators."""
 
 _TIMING: Final = Timing()
+_Class = TypeVar("_Class", bound=type)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True)
 class Setting:
     """A setting ``[section] key=``, and the field of Settings that it sets.
 
@@ -42,10 +45,15 @@ class Setting:
 
     section: str
     key: str
-    field: str
     parse: Callable[[str], Value]
     default: Value
     version: str = "0.1"
+
+    @cached_property
+    def field(self) -> str:
+        """The name of its field, such as lease_usec for LeaseSec=."""
+        stem = re.sub(r"(?<!^)(?=[A-Z])", "_", self.key.removesuffix("Sec")).lower()
+        return f"{stem}_usec" if self.key.endswith("Sec") else stem
 
     @property
     def default_text(self) -> str:
@@ -53,36 +61,26 @@ class Setting:
         return format_span(Usec(int(self.default))) if self.key.endswith("Sec") else str(self.default)
 
 
-def _of_units(key: str, default: str | Usec) -> Setting:
+def _unit_value(key: str, text: str) -> Any:
+    """Parse a line of [Defaults] into the value of the key's field of UnitSpec."""
+    if key in SCALAR_KEYS:
+        return parse_value(key, text)
+    return tuple(parse_value(key, word) for word in dict.fromkeys(words(text)))
+
+
+def _of_units(key: str) -> Setting:
     """Return the row for a key of [Defaults]. Its value is validated but kept as text, except for spans."""
-    parse = SCALAR_KEYS[key][1]
+    is_span, default = key.endswith("Sec"), SPEC_KEYS[key].default
 
     def check(text: str) -> Value:
-        value = parse(text)
-        return Usec(value) if key.endswith("Sec") and isinstance(value, int) else text
+        value = _unit_value(key, text)
+        return Usec(value) if is_span else text
 
-    stem = re.sub(r"(?<!^)(?=[A-Z])", "_", key.removesuffix("Sec")).lower()
-    return Setting(
-        section=DEFAULTS,
-        key=key,
-        field=f"{stem}_usec" if key.endswith("Sec") else stem,
-        parse=check,
-        default=default,
-    )
-
-
-def _conditions(text: str) -> str:
-    """Validate a list of conditions, and return the text unchanged."""
-    for word in words(text):
-        parse_condition(word)
-    return text
+    return Setting(DEFAULTS, key, check, default if is_span else format_value(key, default))
 
 
 def _yes_or_no(text: str) -> str:
-    value = parse_boolean(text)
-    if value is None:
-        raise ValueError("write yes or no")
-    return "yes" if value else "no"
+    return "yes" if parse_yes_no(text) else "no"
 
 
 def _lease(text: str) -> Usec:
@@ -98,134 +96,35 @@ def _history(text: str) -> Usec:
     return span
 
 
+_UNIT_DEFAULTS: Final = tuple(map(_of_units, keys_of(Trait.DEFAULTS)))
 SETTINGS: Final[tuple[Setting, ...]] = (
-    Setting(
-        section="Cluster",
-        key="Address",
-        field="address",
-        parse=parse_addresses,
-        default="",
-    ),
-    Setting(
-        section="Cluster",
-        key="Port",
-        field="port",
-        parse=parse_port,
-        default=8470,
-    ),
-    Setting(
-        section="Cluster",
-        key="LeaseSec",
-        field="lease_usec",
-        parse=_lease,
-        default=DEFAULT_LEASE_USEC,
-    ),
-    Setting(
-        section="Cluster",
-        key="WaitForHardwareWatchdog",
-        field="wait_for_hardware_watchdog",
-        parse=_yes_or_no,
-        default="yes",
-    ),
-    Setting(
-        section="Log",
-        key="Log",
-        field="log",
-        parse=choice(EMBEDDED, ETCD),
-        default=EMBEDDED,
-    ),
-    Setting(
-        section="Log",
-        key="HeartbeatSec",
-        field="heartbeat_usec",
-        parse=parse_timeout,
-        default=_TIMING.heartbeat,
-    ),
-    Setting(
-        section="Log",
-        key="ElectionTimeoutSec",
-        field="election_timeout_usec",
-        parse=parse_timeout,
-        default=_TIMING.election_min,
-    ),
-    Setting(
-        section="Etcd",
-        key="Endpoints",
-        field="endpoints",
-        parse=parse_urls,
-        default="",
-    ),
-    Setting(
-        section="Etcd",
-        key="TrustedCertificateFile",
-        field="trusted_certificate_file",
-        parse=parse_path,
-        default="",
-    ),
-    Setting(
-        section="Etcd",
-        key="CertificateFile",
-        field="certificate_file",
-        parse=parse_path,
-        default="",
-    ),
-    Setting(
-        section="Etcd",
-        key="KeyFile",
-        field="key_file",
-        parse=parse_path,
-        default="",
-    ),
-    Setting(
-        section="Etcd",
-        key="Prefix",
-        field="prefix",
-        parse=parse_prefix,
-        default="/synod",
-    ),
-    Setting(
-        section="Agent",
-        key="LogLevel",
-        field="log_level",
-        parse=choice(*LOG_LEVELS),
-        default="info",
-    ),
-    Setting(
-        section="Agent",
-        key="AcceptFiles",
-        field="accept_files",
-        parse=_yes_or_no,
-        default="yes",
-    ),
-    Setting(
-        section="Agent",
-        key="HistorySec",
-        field="history_usec",
-        parse=_history,
-        default=parse_span("30d"),
-    ),
-    Setting(
-        section=DEFAULTS,
-        key="Where",
-        field="where",
-        parse=_conditions,
-        default="",
-    ),
-    _of_units("Stickiness", "1"),
-    _of_units("FailureLimit", "3"),
-    _of_units("FailureExpireSec", FAILURE_EXPIRE_DEFAULT),
-    _of_units("OnUnitFailure", "recover"),
-    _of_units("OnStopFailure", "block"),
-    _of_units("OnNodeShutdown", "move"),
-    _of_units("OnQuorumLoss", "freeze"),
-    _of_units("MoveMode", "stop-first"),
-    _of_units("Failback", "no"),
-    _of_units("RogueCopy", "stop"),
-    _of_units("DependencyTimeoutSec", DEPENDENCY_TIMEOUT_DEFAULT),
+    Setting("Cluster", "Address", parse_addresses, ""),
+    Setting("Cluster", "Port", parse_port, 8470),
+    Setting("Cluster", "LeaseSec", _lease, DEFAULT_LEASE_USEC),
+    Setting("Cluster", "WaitForHardwareWatchdog", _yes_or_no, "yes"),
+    Setting("Log", "Log", choice(EMBEDDED, ETCD), EMBEDDED),
+    Setting("Log", "HeartbeatSec", parse_timeout, _TIMING.heartbeat),
+    Setting("Log", "ElectionTimeoutSec", parse_timeout, _TIMING.election_min),
+    Setting("Etcd", "Endpoints", parse_urls, ""),
+    Setting("Etcd", "TrustedCertificateFile", parse_path, ""),
+    Setting("Etcd", "CertificateFile", parse_path, ""),
+    Setting("Etcd", "KeyFile", parse_path, ""),
+    Setting("Etcd", "Prefix", parse_prefix, "/synod"),
+    Setting("Agent", "LogLevel", choice(*LOG_LEVELS), "info"),
+    Setting("Agent", "AcceptFiles", _yes_or_no, "yes"),
+    Setting("Agent", "HistorySec", _history, parse_span("30d")),
+    *_UNIT_DEFAULTS,
 )
 
 
+def _with_unit_defaults(cls: _Class) -> _Class:
+    """Give a class a field for each key of [Defaults], before it becomes a dataclass."""
+    cls.__annotations__ = cls.__annotations__ | {row.field: Value for row in _UNIT_DEFAULTS}
+    return cls
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
+@_with_unit_defaults
 class Settings:
     """The effective settings of synod.conf(5), with a field for each row of ``SETTINGS``."""
 
@@ -244,18 +143,6 @@ class Settings:
     log_level: str
     accept_files: str
     history_usec: Usec
-    where: str
-    stickiness: str
-    failure_limit: str
-    failure_expire_usec: Usec
-    on_unit_failure: str
-    on_stop_failure: str
-    on_node_shutdown: str
-    on_quorum_loss: str
-    move_mode: str
-    failback: str
-    rogue_copy: str
-    dependency_timeout_usec: Usec
 
     def timing(self) -> Timing:
         """Return the log's heartbeat and election timing. Raises ValueError if the values do not fit."""
@@ -265,9 +152,8 @@ class Settings:
     @property
     def of_units(self) -> dict[str, Any]:
         """The settings of [Defaults], as a mapping from field of UnitSpec to value."""
-        found: dict[str, Any] = {"where": tuple(map(parse_condition, dict.fromkeys(words(self.where))))}
-        for row in SETTINGS:
-            if row.section == DEFAULTS and row.key in SCALAR_KEYS:
-                (name, parse), value = SCALAR_KEYS[row.key], getattr(self, row.field)
-                found[name] = value if isinstance(value, int) else parse(value)
-        return found
+        values = {row.key: getattr(self, row.field) for row in _UNIT_DEFAULTS}
+        return {
+            SPEC_KEYS[key].field: value if isinstance(value, int) else _unit_value(key, value)
+            for key, value in values.items()
+        }

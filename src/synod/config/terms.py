@@ -2,11 +2,12 @@
 """Parsers for the values of [X-Synod]: scores, counts, policies, conditions and preferences.
 
 Each parser takes text and returns a value, or raises ValueError with a message for the user. keys.py maps
-the keys to these parsers. Source: synod-unit(5).
+each syntax to its parser. Source: synod-unit(5).
 """
 
 import re
 import shlex
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -26,14 +27,7 @@ from synod.model.attributes import (
     is_built_in,
 )
 from synod.model.placement import AMOUNT_MAX, MOST_MAX, Affinity, Share, Spread, Use
-from synod.model.spec import (
-    FAILURE_LIMIT_MAX,
-    HEALTH_CHECK_LENGTH_MAX,
-    HEALTH_INTERVAL_OFF,
-    INSTANCES_MAX,
-    NEGATION,
-    Reaction,
-)
+from synod.model.spec import HEALTH_CHECK_LENGTH_MAX, HEALTH_INTERVAL_OFF, INSTANCES_MAX, NEGATION
 
 _SHOWN_MAX: Final = 80
 _PROVIDED_MAX: Final = 3
@@ -69,23 +63,24 @@ def parse_instances(text: str) -> int | None:
     return int(text)
 
 
-def parse_failure_limit(text: str) -> int:
-    """Parse FailureLimit=."""
-    if not _is_count(text, len(str(FAILURE_LIMIT_MAX))) or int(text) > FAILURE_LIMIT_MAX:
-        raise ValueError(f"write a number from 0 to {FAILURE_LIMIT_MAX}")
+def parse_count(allowed: range, text: str) -> int:
+    """Parse a number of a range that has no negative numbers."""
+    if not _is_count(text, len(str(allowed[-1]))) or int(text) not in allowed:
+        raise ValueError(f"write a number from {allowed[0]} to {allowed[-1]}")
     return int(text)
+
+
+def parse_word(values: Mapping[str, object], text: str) -> object:
+    """Return the value of one of a few words."""
+    if text not in values:
+        *others, last = values
+        raise ValueError(f"write {', '.join(others)} or {last}")
+    return values[text]
 
 
 def parse_check_interval(text: str) -> Usec:
     """Parse HealthCheckIntervalSec=."""
     return HEALTH_INTERVAL_OFF if text == "infinity" else parse_timeout(text)
-
-
-def parse_threshold(text: str) -> int:
-    """Parse HealthCheckThreshold= or HealthCheckRise=."""
-    if not _is_count(text, len(str(FAILURE_LIMIT_MAX))) or not 1 <= int(text) <= FAILURE_LIMIT_MAX:
-        raise ValueError(f"write a number from 1 to {FAILURE_LIMIT_MAX}")
-    return int(text)
 
 
 def parse_node_check(text: str) -> str:
@@ -128,27 +123,6 @@ def split_command(text: str, unit: UnitName, host: Host) -> list[str]:
     return [expand(word, unit, host) for word in found]
 
 
-def parse_rogue_copy(text: str) -> bool:
-    """Parse RogueCopy=; return True if a rogue instance is stopped, False if it only raises an alarm."""
-    if text not in ("stop", "alarm"):
-        raise ValueError("write stop or alarm")
-    return text == "stop"
-
-
-def parse_loss_policy(text: str) -> bool:
-    """Parse LossPolicy=; return True if the unit is stopped when its ticket is revoked."""
-    if text not in ("stop", "fence", "freeze"):
-        raise ValueError("write stop, fence or freeze")
-    return text != "freeze"
-
-
-def parse_stop_failure(text: str) -> bool:
-    """Parse OnStopFailure=; return True if a node that cannot stop the unit is reset."""
-    if text not in ("block", "fence"):
-        raise ValueError("write block or fence")
-    return text == "fence"
-
-
 def parse_node_shutdown(text: str) -> int | None:
     """Parse OnNodeShutdown=; return the microseconds that the unit waits for its node, None for no limit."""
     word, colon, span = text.partition(":")
@@ -157,27 +131,6 @@ def parse_node_shutdown(text: str) -> int | None:
     if word == "move":
         return 0
     return parse_timeout(span) if colon else None
-
-
-def parse_move_mode(text: str) -> bool:
-    """Parse MoveMode=; return True if a planned move starts the new instance before it stops the old."""
-    if text not in ("stop-first", "start-first"):
-        raise ValueError("write stop-first or start-first")
-    return text == "start-first"
-
-
-def parse_quorum_loss(text: str) -> bool:
-    """Parse OnQuorumLoss=; return True if the unit is stopped on a node that has lost the quorum."""
-    if text not in ("freeze", "stop"):
-        raise ValueError("write freeze or stop")
-    return text == "stop"
-
-
-def parse_reaction(text: str) -> Reaction:
-    """Parse OnUnitFailure=."""
-    if text not in list(Reaction):
-        raise ValueError(f"write {', '.join(list(Reaction)[:-1])} or {list(Reaction)[-1]}")
-    return Reaction(text)
 
 
 def ticket_problem(name: str) -> str:

@@ -12,7 +12,8 @@ The log and the state; start reading here:
 
 Units:
 
-- spec, placement, spec_index: a unit's parsed annotation, its placement settings, and their indexes.
+- spec, spec_keys: a unit's parsed annotation, and the terms in which it declares its keys.
+- placement, spec_index: the values of placement settings; the indexes of annotations.
 - node_names: the names in an annotation that belong to no member.
 - adoption: which annotation applies, and what becomes of pre-existing instances.
 - instances: when the row of a stopped template instance is removed.

@@ -2,16 +2,15 @@
 """The spec of a unit: its ``[X-Synod]`` annotation as a validated, immutable value.
 
 The log adopts a spec, the planner follows it, and nodes compare specs by digest. ``synod.config`` deals with
-files, sections and line numbers. synod-unit(5) describes the keys.
+files, sections and line numbers. synod-unit(5) describes the keys. Each is declared once, on its field.
 """
 
 import hashlib
-from collections.abc import Callable
-from dataclasses import dataclass, field, fields
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, fields
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
-from synod.base.codec import SINCE
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import (
@@ -26,6 +25,7 @@ from synod.model.attributes import (
     is_built_in,
 )
 from synod.model.placement import Affinity, Share, Spread, Use
+from synod.model.spec_keys import KEY, Key, Syntax, Trait, key
 from synod.model.unit_state import is_address
 
 DEPENDENCY_TIMEOUT_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
@@ -52,42 +52,6 @@ INSTANCES_MAX: Final = 1024
 NAMES_MAX: Final = 1024
 """The maximum length of a list. A longer list is a mistake, and would be copied to every node."""
 
-UNIT_LISTS: Final = (
-    "after",
-    "before",
-    "requires",
-    "wants",
-    "binds_to",
-    "colocate_with",
-    "separate_from",
-    "requisite",
-    "part_of",
-    "upholds",
-    "conflicts",
-    "propagates_stop_to",
-    "stop_propagated_from",
-    "on_failure",
-    "on_success",
-    "propagates_reload_to",
-    "reload_propagated_from",
-    "requires_any",
-    "after_any",
-    "serialize",
-    "stop_after",
-)
-"""The fields that list units."""
-NODE_LISTS: Final = ("nodes", "avoid_nodes")
-"""The fields that list nodes."""
-SPANS: Final = (
-    "dependency_timeout_usec",
-    "failure_expire_usec",
-    "health_interval_usec",
-    "health_timeout_usec",
-)
-"""The fields that hold a positive time span."""
-AFFINITY_FIELDS: Final = ("prefer_with", "prefer_apart")
-"""The fields that list units with scores."""
-
 
 class Reaction(StrEnum):
     """The cluster's reaction to a failed unit that systemd does not restart (OnUnitFailure=)."""
@@ -100,6 +64,15 @@ class Reaction(StrEnum):
     """Leave the unit failed, as systemd does on a single node."""
 
 
+_REACTIONS: Final = {one.value: one for one in Reaction}
+_STOP_FAILURES: Final = {"block": False, "fence": True}
+_MOVE_MODES: Final = {"stop-first": False, "start-first": True}
+_QUORUM_LOSSES: Final = {"freeze": False, "stop": True}
+_LOSS_POLICIES: Final = {"stop": True, "fence": True, "freeze": False}
+_FAILURE_LIMITS: Final = range(FAILURE_LIMIT_MAX + 1)
+_CHECK_COUNTS: Final = range(1, FAILURE_LIMIT_MAX + 1)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnitSpec:
     """The annotation of a unit. Lists keep the order of first mention and have no duplicates.
@@ -109,116 +82,131 @@ class UnitSpec:
     microseconds, and scores are within +-INFINITY. With ``failure_limit`` 0, a failed unit stays failed. If
     ``stops_rogue_copies`` is False, a rogue instance only raises an alarm.
 
+    The order of the fields is the format of the log and of snapshots.
+
     Raises:
         ValueError: a field is out of range. Values are never corrected.
     """
 
     unit: UnitName
-    after: tuple[UnitName, ...] = ()
-    before: tuple[UnitName, ...] = ()
-    requires: tuple[UnitName, ...] = ()
-    wants: tuple[UnitName, ...] = ()
-    binds_to: tuple[UnitName, ...] = ()
-    colocate_with: tuple[UnitName, ...] = ()
-    separate_from: tuple[UnitName, ...] = ()
-    nodes: tuple[NodeName, ...] = ()
-    instances: int | None = 1
-    dependency_timeout_usec: Usec = DEPENDENCY_TIMEOUT_DEFAULT
-    avoid_nodes: tuple[NodeName, ...] = ()
-    where: tuple[Condition, ...] = ()
-    prefer: tuple[Preference, ...] = ()
-    stickiness: int = STICKINESS_DEFAULT
-    priority: int = 0
-    failure_limit: int = FAILURE_LIMIT_DEFAULT
-    failure_expire_usec: Usec = FAILURE_EXPIRE_DEFAULT
-    stops_rogue_copies: bool = True
-    requisite: tuple[UnitName, ...] = ()
-    part_of: tuple[UnitName, ...] = ()
-    upholds: tuple[UnitName, ...] = ()
-    conflicts: tuple[UnitName, ...] = ()
-    propagates_stop_to: tuple[UnitName, ...] = ()
-    stop_propagated_from: tuple[UnitName, ...] = ()
-    on_failure: tuple[UnitName, ...] = ()
-    on_success: tuple[UnitName, ...] = ()
-    propagates_reload_to: tuple[UnitName, ...] = ()
-    reload_propagated_from: tuple[UnitName, ...] = ()
-    stops_when_unneeded: bool = False
-    requires_any: tuple[UnitName, ...] = ()
-    after_any: tuple[UnitName, ...] = ()
-    serialize: tuple[UnitName, ...] = ()
+    after: tuple[UnitName, ...] = key("After", Syntax.UNITS, Trait.ONE_WAY)
+    before: tuple[UnitName, ...] = key("Before", Syntax.UNITS)
+    requires: tuple[UnitName, ...] = key("Requires", Syntax.UNITS, Trait.NEED, Trait.ONE_WAY)
+    wants: tuple[UnitName, ...] = key("Wants", Syntax.UNITS, Trait.ONE_WAY)
+    binds_to: tuple[UnitName, ...] = key("BindsTo", Syntax.UNITS, Trait.NEED, Trait.ONE_WAY)
+    colocate_with: tuple[UnitName, ...] = key("ColocateWith", Syntax.UNITS, Trait.PLACING)
+    separate_from: tuple[UnitName, ...] = key("SeparateFrom", Syntax.UNITS, Trait.PLACING, Trait.OF_LOG)
+    nodes: tuple[NodeName, ...] = key("Nodes", Syntax.NODES)
+    instances: int | None = key("Instances", Syntax.INSTANCES, default=1)
+    dependency_timeout_usec: Usec = key(
+        "DependencyTimeoutSec", Syntax.TIMEOUT, Trait.DEFAULTS, default=DEPENDENCY_TIMEOUT_DEFAULT
+    )
+    avoid_nodes: tuple[NodeName, ...] = key("AvoidNodes", Syntax.NODES)
+    where: tuple[Condition, ...] = key("Where", Syntax.CONDITIONS, Trait.DEFAULTS)
+    prefer: tuple[Preference, ...] = key("Prefer", Syntax.PREFERENCES, Trait.PLACING)
+    stickiness: int = key(
+        "Stickiness", Syntax.BONUS, Trait.DEFAULTS, Trait.PLACING, default=STICKINESS_DEFAULT
+    )
+    priority: int = key("Priority", Syntax.SCORE, Trait.PLACING, default=0)
+    failure_limit: int = key(
+        "FailureLimit", _FAILURE_LIMITS, Trait.DEFAULTS, Trait.OF_LOG, default=FAILURE_LIMIT_DEFAULT
+    )
+    failure_expire_usec: Usec = key(
+        "FailureExpireSec", Syntax.TIMEOUT, Trait.DEFAULTS, default=FAILURE_EXPIRE_DEFAULT
+    )
+    stops_rogue_copies: bool = key("RogueCopy", {"stop": True, "alarm": False}, Trait.DEFAULTS, default=True)
+    requisite: tuple[UnitName, ...] = key("Requisite", Syntax.UNITS, Trait.NEED, Trait.ONE_WAY)
+    part_of: tuple[UnitName, ...] = key("PartOf", Syntax.UNITS, Trait.ONE_WAY)
+    upholds: tuple[UnitName, ...] = key("Upholds", Syntax.UNITS)
+    conflicts: tuple[UnitName, ...] = key("Conflicts", Syntax.UNITS, Trait.OF_LOG)
+    propagates_stop_to: tuple[UnitName, ...] = key("PropagatesStopTo", Syntax.UNITS)
+    stop_propagated_from: tuple[UnitName, ...] = key("StopPropagatedFrom", Syntax.UNITS)
+    on_failure: tuple[UnitName, ...] = key("OnFailure", Syntax.UNITS)
+    on_success: tuple[UnitName, ...] = key("OnSuccess", Syntax.UNITS)
+    propagates_reload_to: tuple[UnitName, ...] = key("PropagatesReloadTo", Syntax.UNITS)
+    reload_propagated_from: tuple[UnitName, ...] = key("ReloadPropagatedFrom", Syntax.UNITS)
+    stops_when_unneeded: bool = key(
+        "StopWhenUnneeded", Syntax.BOOLEAN, Trait.PLACING, Trait.OF_LOG, default=False
+    )
+    requires_any: tuple[UnitName, ...] = key("RequiresAny", Syntax.UNITS, Trait.OF_LOG, Trait.ONE_WAY)
+    after_any: tuple[UnitName, ...] = key("AfterAny", Syntax.UNITS, Trait.OF_LOG, Trait.ONE_WAY)
+    serialize: tuple[UnitName, ...] = key("Serialize", Syntax.UNITS, Trait.PLACING, Trait.OF_LOG)
     shares: tuple[Share, ...] = ()
     """Which instances of a provider qualify, and how many are required. The default is any instance."""
-    uses: tuple[Use, ...] = ()
-    spread: tuple[Spread, ...] = ()
-    prefer_with: tuple[Affinity, ...] = ()
-    prefer_apart: tuple[Affinity, ...] = ()
-    is_managed: bool = True
-    """Whether the cluster recovers, moves and stops the unit without a request (Manage=)."""
-    fails_back: bool = False
-    """Whether the unit moves with its group to a better node when a node returns (Failback=)."""
-    tickets: tuple[str, ...] = ()
+    uses: tuple[Use, ...] = key("Uses", Syntax.USES, Trait.PLACING, Trait.OF_LOG)
+    spread: tuple[Spread, ...] = key("Spread", Syntax.SPREADS, Trait.PLACING, Trait.OF_LOG)
+    prefer_with: tuple[Affinity, ...] = key("PreferWith", Syntax.AFFINITIES, Trait.PLACING, Trait.OF_LOG)
+    prefer_apart: tuple[Affinity, ...] = key("PreferApart", Syntax.AFFINITIES, Trait.PLACING, Trait.OF_LOG)
+    is_managed: bool = key("Manage", Syntax.BOOLEAN, Trait.OF_LOG, default=True)
+    """Whether the cluster recovers, moves and stops the unit without a request."""
+    fails_back: bool = key("Failback", Syntax.BOOLEAN, Trait.DEFAULTS, Trait.PLACING, default=False)
+    """Whether the unit moves with its group to a better node when a node returns."""
+    tickets: tuple[str, ...] = key("Ticket", Syntax.TICKETS, Trait.OF_LOG)
     """The tickets that must be granted before the unit starts."""
-    stops_without_ticket: bool = True
+    stops_without_ticket: bool = key("LossPolicy", _LOSS_POLICIES, default=True)
     """Whether the unit is stopped when one of its tickets is revoked."""
-    has_influence: bool = True
+    has_influence: bool = key("Influence", Syntax.BOOLEAN, default=True)
     """Whether this unit still affects the placement of its colocated units once they have been up."""
-    when_failed: Reaction = Reaction.RECOVER
-    fences_when_stuck: bool = False
-    """Whether a node that cannot stop the unit is reset (OnStopFailure=fence)."""
-    shutdown_wait_usec: int | None = 0
+    when_failed: Reaction = key(
+        "OnUnitFailure", _REACTIONS, Trait.DEFAULTS, Trait.OF_LOG, default=Reaction.RECOVER
+    )
+    fences_when_stuck: bool = key(
+        "OnStopFailure", _STOP_FAILURES, Trait.DEFAULTS, Trait.PLACING, Trait.OF_LOG, default=False
+    )
+    """Whether a node that cannot stop the unit is reset."""
+    shutdown_wait_usec: int | None = key(
+        "OnNodeShutdown", Syntax.WAIT, Trait.DEFAULTS, Trait.PLACING, Trait.OF_LOG, default=0
+    )
     """How long the unit waits for a node that was shut down before it starts elsewhere; None: no limit."""
-    starts_first: bool = False
+    starts_first: bool = key(
+        "MoveMode", _MOVE_MODES, Trait.DEFAULTS, Trait.PLACING, Trait.OF_LOG, default=False
+    )
     """Whether a planned move starts the unit on the new node before stopping it on the old node."""
-    stops_without_quorum: bool = False
+    stops_without_quorum: bool = key(
+        "OnQuorumLoss", _QUORUM_LOSSES, Trait.DEFAULTS, Trait.PLACING, Trait.OF_LOG, default=False
+    )
     """Whether a node without a quorum stops the unit even if no other node can take it over."""
-    health_check: str = ""
+    health_check: str = key("HealthCheck", Syntax.COMMAND, default="")
     """The command line of HealthCheck=, with its quotes and specifiers; empty if there is no check."""
-    health_interval_usec: Usec = HEALTH_SPAN_DEFAULT
-    health_timeout_usec: Usec = HEALTH_SPAN_DEFAULT
-    health_threshold: int = HEALTH_THRESHOLD_DEFAULT
+    health_interval_usec: Usec = key("HealthCheckIntervalSec", Syntax.INTERVAL, default=HEALTH_SPAN_DEFAULT)
+    health_timeout_usec: Usec = key("HealthCheckTimeoutSec", Syntax.TIMEOUT, default=HEALTH_SPAN_DEFAULT)
+    health_threshold: int = key("HealthCheckThreshold", _CHECK_COUNTS, default=HEALTH_THRESHOLD_DEFAULT)
     """The number of consecutive failed checks after which the unit counts as failed."""
-    kills_mount_users: bool = True
+    kills_mount_users: bool = key("KillMountUsers", Syntax.BOOLEAN, default=True)
     """Whether the processes that keep the cluster from unmounting the unit are killed."""
-    retries_after_expiry: bool = False
+    retries_after_expiry: bool = key("FailureRetry", Syntax.BOOLEAN, default=False)
     """FailureRetry= of release 0.1.0. It has an effect only at feature level 1 (unit_recovery.py)."""
     fences_without_ticket: bool = False
     """Whether the unit's node is reset when a ticket expires, even after a clean stop (LossPolicy=fence)."""
     absent_tickets: tuple[str, ...] = ()
     """The tickets that stop the unit while they are granted and not on standby (Ticket=!NAME)."""
-    is_floating: bool = field(default=False, metadata={SINCE: 2})
-    """Whether an election runs the unit on one node, and on several during a partition (AllowOverlap=yes).
+    is_floating: bool = key("AllowOverlap", Syntax.BOOLEAN, default=False, since=2)
+    """Whether an election runs the unit on one node, and on several during a partition.
 
     ``instances`` is then None: the unit has no grant, so the log and fencing treat it as a per-node unit.
     """
-    stop_after: tuple[UnitName, ...] = field(default=(), metadata={SINCE: 2})
+    stop_after: tuple[UnitName, ...] = key("StopAfter", Syntax.UNITS, Trait.OF_LOG, Trait.ONE_WAY, since=2)
     """The units that stop before this unit if both stop, even if this unit starts after them."""
-    node_check: str = field(default="", metadata={SINCE: 2})
-    """The attribute in which this unit rates its node (NodeCheck=); see node_checks.py."""
-    health_rise: int = field(default=1, metadata={SINCE: 2})
+    node_check: str = key("NodeCheck", Syntax.ATTRIBUTE, default="", since=2)
+    """The attribute in which this unit rates its node; see node_checks.py."""
+    health_rise: int = key("HealthCheckRise", _CHECK_COUNTS, default=1, since=2)
     """The number of consecutive successful checks after which the node has passed a NodeCheck=."""
-    failback_delay_usec: int = field(default=0, metadata={SINCE: 2})
+    failback_delay_usec: int = key("FailbackDelaySec", Syntax.DELAY, Trait.PLACING, default=0, since=2)
     """How long a node must have been the better one before a floating unit fails back to it."""
-    stays_with_data: bool = field(default=True, metadata={SINCE: 3})
-    """Whether data on a node's own disk binds the unit to that node (StayWithData=); see data.py."""
+    stays_with_data: bool = key("StayWithData", Syntax.BOOLEAN, Trait.PLACING, default=True, since=3)
+    """Whether data on a node's own disk binds the unit to that node; see data.py."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):
             raise ValueError(f"'{self.unit}' is not a unit name")
-        for name in UNIT_LISTS:
-            _check_names(name, getattr(self, name), is_valid=is_unit_name)
-        for name in NODE_LISTS:
-            _check_names(name, getattr(self, name), is_valid=is_node_name)
-        _check_names("tickets", self.tickets, is_valid=is_ticket_name)
-        _check_names("absent_tickets", self.absent_tickets, is_valid=is_ticket_name)
-        for name in AFFINITY_FIELDS:
-            _check_names(name, tuple(one.unit for one in getattr(self, name)), is_valid=is_unit_name)
-        _check_unique("where", self.where)
-        _check_unique("prefer", tuple(preference.term for preference in self.prefer))
-        _check_unique("shares", tuple(share.unit for share in self.shares))
-        _check_unique("uses", tuple(use.attribute for use in self.uses))
-        _check_unique("spread", tuple(spread.attribute for spread in self.spread))
-        _check_numbers(self)
-        _check_checks(self)
+        for one in SPEC_KEYS.values():
+            value = getattr(self, one.field)
+            if value != one.default:  # most fields have their default, and a state has thousands of specs
+                _check_value(one, value)
+        _check_list("absent_tickets", self.absent_tickets, is_ticket_name)
+        _check_list("shares", [share.unit for share in self.shares])
+        if self.is_floating and self.instances is not None:
+            raise ValueError(f"instances is {self.instances}, but a floating unit has no grants")
 
     @property
     def is_exclusive(self) -> bool:
@@ -315,11 +303,29 @@ class UnitSpec:
     @property
     def named(self) -> tuple[UnitName, ...]:
         """The units that any key of the annotation names."""
-        listed = (name for key in UNIT_LISTS for name in getattr(self, key))
-        scored = (one.unit for key in AFFINITY_FIELDS for one in getattr(self, key))
+        listed = (name for field in UNIT_LISTS for name in getattr(self, field))
+        scored = (one.unit for field in AFFINITY_FIELDS for one in getattr(self, field))
         return tuple(dict.fromkeys((*listed, *scored)))
 
 
+SPEC_KEYS: Final[dict[str, Key]] = {
+    one.metadata[KEY].name: one.metadata[KEY]._replace(field=one.name)
+    for one in fields(UnitSpec)
+    if KEY in one.metadata
+}
+"""The keys by their names, in the order of their fields."""
+
+
+def keys_of(*facts: Syntax | Trait) -> dict[str, str]:
+    """Map each key that has one of these syntaxes or traits to its field."""
+    keys = SPEC_KEYS.values()
+    return {one.name: one.field for one in keys for fact in facts if fact in (one.syntax, *one.traits)}
+
+
+UNIT_LISTS: Final = tuple(keys_of(Syntax.UNITS).values())
+"""The fields that list units."""
+AFFINITY_FIELDS: Final = tuple(keys_of(Syntax.AFFINITIES).values())
+"""The fields that list units with scores."""
 _FIELDS: Final = sorted(fields(UnitSpec), key=lambda one: one.name)
 
 
@@ -339,47 +345,53 @@ def digest(spec: UnitSpec) -> str:
     return state.hexdigest()
 
 
-def _check_numbers(spec: UnitSpec) -> None:
-    if spec.instances is not None and not 1 <= spec.instances <= INSTANCES_MAX:
-        raise ValueError(f"instances is {spec.instances}, not within 1..{INSTANCES_MAX}")
-    if spec.is_floating and spec.instances is not None:
-        raise ValueError(f"instances is {spec.instances}, but a floating unit has no grants")
-    if not 0 <= spec.stickiness <= INFINITY:
-        raise ValueError(f"stickiness is {spec.stickiness}, not within 0..{INFINITY}")
-    check_score(spec.priority)
-    if not 0 <= spec.failure_limit <= FAILURE_LIMIT_MAX:
-        raise ValueError(f"failure_limit is {spec.failure_limit}, not within 0..{FAILURE_LIMIT_MAX}")
-    for name in SPANS:
-        if getattr(spec, name) <= 0:
+def _check_value(one: Key, value: Any) -> None:  # noqa: C901 (a table, one case per syntax)
+    """Raise ValueError if the field of a key cannot have a value."""
+    name = one.field
+    match one.syntax:
+        case Syntax.UNITS:
+            _check_list(name, value, is_unit_name)
+        case Syntax.NODES:
+            _check_list(name, value, is_node_name)
+        case Syntax.TICKETS:
+            _check_list(name, value, is_ticket_name)
+        case Syntax.AFFINITIES:
+            _check_list(name, [term.unit for term in value], is_unit_name)
+        case Syntax.CONDITIONS:
+            _check_list(name, value)
+        case Syntax.PREFERENCES:
+            _check_list(name, [term.term for term in value])
+        case Syntax.USES | Syntax.SPREADS:
+            _check_list(name, [term.attribute for term in value])
+        case range(start=start, stop=stop):
+            _check_number(name, value, start, stop - 1)
+        case Syntax.INSTANCES if value is not None:
+            _check_number(name, value, 1, INSTANCES_MAX)
+        case Syntax.BONUS:
+            _check_number(name, value, 0, INFINITY)
+        case Syntax.SCORE:
+            check_score(value)
+        case Syntax.TIMEOUT | Syntax.INTERVAL if value <= 0:
             raise ValueError(f"{name} is not positive")
-    if (spec.shutdown_wait_usec or 0) < 0:
-        raise ValueError("shutdown_wait_usec is negative")
-    if spec.failback_delay_usec < 0:
-        raise ValueError("failback_delay_usec is negative")
+        case Syntax.DELAY | Syntax.WAIT if (value or 0) < 0:
+            raise ValueError(f"{name} is negative")
+        case Syntax.COMMAND if len(value) > HEALTH_CHECK_LENGTH_MAX or "\n" in value:
+            raise ValueError(f"{name} is not one line of at most {HEALTH_CHECK_LENGTH_MAX} characters")
+        case Syntax.ATTRIBUTE if not is_attribute_name(value) or is_built_in(value):
+            raise ValueError(f"{name} is not the name of an attribute that can be set")
 
 
-def _check_checks(spec: UnitSpec) -> None:
-    if not 1 <= spec.health_threshold <= FAILURE_LIMIT_MAX:
-        raise ValueError(f"health_threshold is {spec.health_threshold}, not within 1..{FAILURE_LIMIT_MAX}")
-    if not 1 <= spec.health_rise <= FAILURE_LIMIT_MAX:
-        raise ValueError(f"health_rise is {spec.health_rise}, not within 1..{FAILURE_LIMIT_MAX}")
-    if spec.node_check and (not is_attribute_name(spec.node_check) or is_built_in(spec.node_check)):
-        raise ValueError("node_check is not the name of an attribute that can be set")
-    if len(spec.health_check) > HEALTH_CHECK_LENGTH_MAX or "\n" in spec.health_check:
-        raise ValueError(f"health_check is not one line of at most {HEALTH_CHECK_LENGTH_MAX} characters")
-
-
-def _check_names(field: str, names: tuple[str, ...], *, is_valid: Callable[[str], bool]) -> None:
-    if not names:  # most lists are empty, and a state has thousands of specs
-        return
-    _check_unique(field, names)
-    for name in names:
-        if not is_valid(name):
-            raise ValueError(f"{field} lists '{name}', which is not a valid name")
-
-
-def _check_unique(field: str, items: tuple[object, ...]) -> None:
+def _check_list(name: str, items: Sequence[Any], is_valid: Callable[[str], bool] | None = None) -> None:
+    """Raise ValueError if the list of a field is too long, has an item twice, or has an invalid name."""
     if len(items) > NAMES_MAX:
-        raise ValueError(f"{field} lists {len(items)} names, more than {NAMES_MAX}")
-    if len(dict.fromkeys(items)) != len(items):
-        raise ValueError(f"{field} lists a name twice")
+        raise ValueError(f"{name} lists {len(items)} names, more than {NAMES_MAX}")
+    if len(set(items)) != len(items):
+        raise ValueError(f"{name} lists a name twice")
+    for item in items:
+        if is_valid is not None and not is_valid(item):
+            raise ValueError(f"{name} lists '{item}', which is not a valid name")
+
+
+def _check_number(name: str, number: int, least: int, most: int) -> None:
+    if not least <= number <= most:
+        raise ValueError(f"{name} is {number}, not within {least}..{most}")

@@ -13,22 +13,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.model.spec import AFFINITY_FIELDS, UNIT_LISTS, UnitSpec, digest
+from synod.model.spec import AFFINITY_FIELDS, UNIT_LISTS, UnitSpec, digest, keys_of
+from synod.model.spec_keys import Trait
 
 PIECE_UNITS: Final = 100
 """The number of units in a piece of a report. Units that must be reported with them may exceed it."""
-_ONE_WAY: Final = (
-    "after",
-    "after_any",
-    "requires",
-    "requires_any",
-    "requisite",
-    "wants",
-    "binds_to",
-    "part_of",
-    "stop_after",
-)
-"""The lists that do not affect the start of the units that they name."""
+_ONE_WAY: Final = tuple(keys_of(Trait.ONE_WAY).values())
 
 
 @dataclass(slots=True)

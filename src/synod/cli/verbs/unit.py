@@ -87,7 +87,7 @@ def show(session: Session, unit: str) -> None:
     if session.output.is_json:
         session.output.data(data)
     else:
-        from synod.config.assignments import assignments  # the other verbs start faster without it
+        from synod.config.keys import assignments  # the other verbs start faster without it
 
         session.output.properties({key: value for key, value in data.items() if key != "spec"})
         session.output.properties(assignments(data["spec"] or {}))

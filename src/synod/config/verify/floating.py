@@ -9,28 +9,18 @@ from typing import Final
 
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
+from synod.config.keys import SCALAR_KEYS
 from synod.config.load import LoadedUnit
 from synod.config.verify.view import View, at_mention
-from synod.model.spec import Reaction, UnitSpec
+from synod.model.spec import SPEC_KEYS, UnitSpec, keys_of
+from synod.model.spec_keys import Trait
 from synod.model.unit_state import holds_data
 
 _KEY: Final = "AllowOverlap"
 _CODE: Final = "overlap"
-_NEEDS: Final = ("ColocateWith", "Requires", "BindsTo", "Requisite")
+_NEEDS: Final = ("ColocateWith", *keys_of(Trait.NEED))
 _MUTUAL: Final = ("SeparateFrom", "Conflicts", "Serialize")
 """The keys that bind both units, whichever of them has the key."""
-_OF_THE_LOG: Final = (
-    "Ticket",
-    "Uses",
-    "Spread",
-    "PreferWith",
-    "PreferApart",
-    "RequiresAny",
-    "AfterAny",
-    "StopAfter",
-    *_MUTUAL,
-)
-"""The lists that only the planner or the log can enforce."""
 
 
 def floating_rules(
@@ -85,20 +75,20 @@ def _is_batch(unit: LoadedUnit) -> bool:
 
 
 def _refused_keys(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
-    contrary = {
-        "Manage": not spec.is_managed,
-        "OnUnitFailure": spec.when_failed is not Reaction.RECOVER,
-        "FailureLimit": spec.failure_limit == 0,
-        "OnStopFailure": spec.fences_when_stuck,
-        "OnNodeShutdown": spec.shutdown_wait_usec != 0,
-        "MoveMode": spec.starts_first,
-        "OnQuorumLoss": spec.stops_without_quorum,
-        "StopWhenUnneeded": spec.stops_when_unneeded,
-    }
     for mention in annotation.mentions:
-        if mention.key in _OF_THE_LOG or contrary.get(mention.key):
+        if _needs_log(mention.key, spec):
             message = f"{mention.key}={mention.value} cannot be combined with {_KEY}=yes"
             yield at_mention(mention, unit, _CODE, message, "remove either")
+
+
+def _needs_log(name: str, spec: UnitSpec) -> bool:
+    """Whether a key that an annotation mentions asks for what only the planner or the log can enforce."""
+    key = SPEC_KEYS.get(name)
+    if key is None or Trait.OF_LOG not in key.traits:
+        return False
+    if name == "FailureLimit":  # the election applies any other limit
+        return spec.failure_limit == 0
+    return name not in SCALAR_KEYS or getattr(spec, key.field) != key.default
 
 
 def _providers(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:

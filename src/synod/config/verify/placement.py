@@ -19,35 +19,13 @@ from synod.config.verify.view import View, at_mention, demands, eligible, rules_
 from synod.early.address.owner import INHERITED_KEYS, PLACING_KEYS
 from synod.early.gating import PULLING
 from synod.model.attributes import INFINITY, NAME, Condition, Operator
-from synod.model.spec import Reaction, UnitSpec
+from synod.model.spec import Reaction, UnitSpec, keys_of
+from synod.model.spec_keys import Trait
 from synod.model.unit_state import gate_of, is_mount
 
 COLOCATION_KEYS: Final = ("ColocateWith",)
 _COMPULSORY: Final = ("Requires", "BindsTo")
-_EXCLUSIVE_KEYS: Final = (
-    "Prefer",
-    "Stickiness",
-    "StayWithData",
-    "Priority",
-    "ColocateWith",
-    "SeparateFrom",
-    "StopWhenUnneeded",
-    "Serialize",
-    "Uses",
-    "Spread",
-    "PreferWith",
-    "PreferApart",
-    "Failback",
-    "FailbackDelaySec",
-    "OnStopFailure",
-    "OnNodeShutdown",
-    "MoveMode",
-    "OnQuorumLoss",
-)
-"""Keys that apply only to exclusive units.
-
-They control where an instance is placed, or when it leaves its node. A per-node unit runs everywhere.
-"""
+_PLACING: Final = tuple(keys_of(Trait.PLACING))
 
 
 def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
@@ -253,7 +231,7 @@ def _idle_policies(spec: UnitSpec) -> Iterator[tuple[str, str]]:
     if spec.is_floating:
         yield from ((key, "with AllowOverlap=yes") for key in ("Priority", "RogueCopy"))
     elif not spec.is_exclusive:
-        yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS)
+        yield from ((key, "with Instances=all") for key in _PLACING)
     elif not spec.is_managed:
         ours = ("OnUnitFailure", "OnStopFailure", "OnNodeShutdown")
         yield from ((key, "with Manage=no") for key in ours)

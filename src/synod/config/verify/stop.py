@@ -13,12 +13,13 @@ from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
 from synod.config.verify.view import View, at_annotation, at_assignment, eligible
 from synod.early.unit_names import split_name
+from synod.model.spec import keys_of
+from synod.model.spec_keys import Trait
 
 SHIPPED_TEMPLATES: Final = ("synod-address@.service", "synod-ocf@.service", "synod-ocf-promoted@.service")
 """The annotated units that Synod ships."""
 
-_NEEDS: Final = ("Requires", "RequiresAny", "Requisite", "BindsTo")
-_STOPPED_BY: Final = (*_NEEDS, "PartOf", "StopPropagatedFrom", "ColocateWith")
+_STOPPED_BY: Final = (*keys_of(Trait.NEED), "RequiresAny", "PartOf", "StopPropagatedFrom", "ColocateWith")
 _STOP_KEYS: Final = ("TimeoutStopSec", "TimeoutSec")
 _STOP_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
 """DefaultTimeoutStopSec= of systemd-system.conf(5)."""

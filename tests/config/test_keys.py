@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.assignments: what ``synodctl show`` prints can be written into a unit file."""
+"""synod.config.keys: what ``synodctl show`` prints can be written into a unit file."""
 
 import json
 from dataclasses import fields
@@ -8,10 +8,10 @@ import pytest
 
 from synod.base.ids import UnitName
 from synod.config.annotation import parse_annotation
-from synod.config.assignments import assignments
+from synod.config.keys import SCALAR_KEYS, assignments, format_value, parse_value
 from synod.config.specifiers import Host
 from synod.early.unit_syntax import parse
-from synod.model.spec import UnitSpec
+from synod.model.spec import SPEC_KEYS, UnitSpec
 
 
 def parsed(lines: list[str]) -> UnitSpec:
@@ -46,3 +46,11 @@ def test_the_keys_are_shown_as_written_and_give_the_same_annotation(written: str
     spec = parsed(written.split("; "))
     assert set(written.split("; ")) <= set(shown(spec))
     assert parsed(shown(spec)) == spec
+
+
+@pytest.mark.parametrize("key", SCALAR_KEYS)
+def test_every_default_can_be_written(key: str) -> None:
+    default = SPEC_KEYS[key].default
+    text = format_value(key, default)
+    value = parse_value(key, text) if text else ""
+    assert (value, type(value)) == (default, type(default))
