@@ -9,7 +9,7 @@ from collections import Counter
 
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
-from synod.engine.units.reporter import Reporter
+from synod.engine.units.observations import Observations
 from synod.model.spec_index import PIECE_UNITS
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import decide
@@ -68,7 +68,7 @@ def compared_for_a_stop(width: int) -> int:
     with cProfile.Profile() as calls:
         systemctl(world, "b", "stop", names[1])
         world.run(SEC)
-    return sum(one.callcount for one in calls.getstats() if one.code is Reporter._is_unreported.__code__)
+    return sum(one.callcount for one in calls.getstats() if one.code is Observations._is_unreported.__code__)
 
 
 def test_a_report_skips_unchanged_units() -> None:

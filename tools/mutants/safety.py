@@ -6,7 +6,7 @@ from dataclasses import replace
 from mutants.mutant import Patch, Scope, breaks, edit
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
-from synod.engine.cluster.departure import Departure
+from synod.engine.cluster.agent_stop import AgentExit
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies import graph
 from synod.engine.dependencies.mirrors import Mirrors
@@ -237,14 +237,14 @@ def arms_no_ticket_watchdog(patch: Patch) -> None:
 
 @breaks("4.1")
 def disarms_before_its_departure_is_committed(patch: Patch) -> None:
-    stop = Departure.reconcile_agent_stop
+    stop = AgentExit.reconcile
 
-    def disarm(self: Departure) -> None:
-        if self._agent_stop_clients:
+    def disarm(self: AgentExit) -> None:
+        if self._clients.until:
             self._view.outbox.put(SetWatchdog(until=None))
         stop(self)
 
-    patch.setattr(Departure, "reconcile_agent_stop", disarm)
+    patch.setattr(AgentExit, "reconcile", disarm)
 
 
 @breaks("5.1")

@@ -7,15 +7,13 @@ from synod.engine.cluster.log_adapter import LogAdapter
 from synod.log.protocol.interface import LogCore
 
 
-def node_timers(self: Any, log_core: LogCore, log: LogAdapter) -> tuple[Any, ...]:  # noqa: ANN401
+def node_timers(self: Any, log_core: LogCore, log: LogAdapter) -> tuple[Any, ...]:
     """Return each component with what to call at its deadline."""
     return (
         (self.budget, self.budget.tick),
         (self.planning, self.planning.tick),
         (self.proposals, self.proposals.tick),
-        (self.departure, self.departure.tick),
         (self.unresponsive, self.unresponsive.tick),
-        (self.reporter, self.reporter.tick),
         (self.replica, self.replica.tick),
         (self.pause, self.pause.tick),
         (self.roles, self.roles.tick),

@@ -120,7 +120,7 @@ class PeerRouter:
         """
         view = self._view
         may_have_new_route = len(self._greeted) != len(view.connected) or bool(view.detours)
-        if not may_have_new_route or not self._components.reporter.is_complete:
+        if not may_have_new_route or not self._components.reporter.observations.is_complete:
             return
         for route in view.routes:
             if route not in self._greeted:
@@ -195,7 +195,7 @@ class PeerRouter:
             case Barrier():
                 # Until the units are read, a reply that no dependent runs here could be false. The peer
                 # retries.
-                if components.reporter.is_complete:
+                if components.reporter.observations.is_complete:
                     components.barriers.serve(peer, message)
             case BarrierDone():
                 components.barriers.receive_done(peer, message)

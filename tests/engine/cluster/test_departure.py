@@ -6,7 +6,8 @@ import pytest
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.cluster.departure import LEAVE_USEC, Departure
+from synod.engine.cluster.departing import LEAVE_USEC
+from synod.engine.cluster.departure import Departure
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Left, Reply
@@ -47,7 +48,7 @@ class LeavingNode:
             stop_problem=lambda _: "",
             is_freeing_mount=lambda: False,
         )
-        self.departure.leave(ORDINARY)
+        self.departure.leaving.handle(ORDINARY)
         self.departure.reconcile()
 
     def _propose(self, request: ReqId, payload: bytes) -> None:
@@ -61,15 +62,14 @@ class LeavingNode:
 
     def force(self) -> None:
         self.view.set_time(Usec(USEC_PER_SEC))
-        self.departure.leave(FORCED, is_forced=True)
+        self.departure.leaving.handle(FORCED, is_forced=True)
 
     def step(self, now: int = USEC_PER_SEC) -> tuple[dict[int, int], bool]:
         """Return the status of each client that gets a reply, and whether the node has left."""
         self.view.set_time(Usec(now))
         self.proposals.set_time(Usec(now))
         self.proposals.tick()
-        if (deadline := self.departure.deadline) is not None and deadline <= now:
-            self.departure.tick()
+        self.view.timers.fire(Usec(now))
         self.departure.reconcile()
         effects = self.view.outbox.take()
         return {e.client: e.status for e in effects if isinstance(e, Reply)}, Left() in effects
@@ -142,7 +142,7 @@ def test_a_leave_that_times_out_is_undone_except_in_a_shutdown(
     if is_forced:
         node.force()
     if is_shutting_down:
-        node.departure.shutdown_begun()
+        node.departure.shutdown.begin()
     node.step(2 * LEAVE_USEC)
     assert not node.view.is_leaving
     assert (NodeState.ONLINE in node.proposed) is not is_shutting_down
@@ -164,6 +164,6 @@ def test_a_leave_that_times_out_names_the_cause(state: NodeState, cause: str, *,
     if is_forced:
         node.force()
     node.view.set_time(Usec(2 * LEAVE_USEC))
-    node.departure.tick()
+    node.view.timers.fire(node.view.now)
     replies = [effect for effect in node.view.outbox.take() if isinstance(effect, Reply)]
     assert cause in replies[-1].text

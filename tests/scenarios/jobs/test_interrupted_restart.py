@@ -8,7 +8,7 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.cluster.departure import Departure
+from synod.engine.cluster.shutdown import Shutdown
 from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import SHUTDOWN
@@ -70,7 +70,7 @@ def test_a_later_start_counts(usec: int) -> None:
 def test_a_shutdown_that_ends_it_is_no_stop(monkeypatch: pytest.MonkeyPatch, usec: int) -> None:
     """The agent learns of the job before it learns of the shutdown."""
     world = in_a_restart(usec)
-    monkeypatch.setattr(Departure, "shutdown_begun", lambda _: None)
+    monkeypatch.setattr(Shutdown, "begin", lambda _: None)
     world["c"].services.shut_down(lambda: None)
     world.run(SEC)
     assert row(world, "web").desired is Desired.STARTED

@@ -5,7 +5,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
-from synod.engine.cluster.departure import Departure
+from synod.engine.cluster.shutdown import Shutdown
 from synod.engine.jobs.stop_inactive import WAIT_USEC
 from synod.engine.protocol.events import ShutdownBegun
 from synod.engine.protocol.requests import StartUnits, StopUnits
@@ -322,7 +322,7 @@ def test_nor_is_the_cluster_s_own_stop_of_a_start(instances: int) -> None:
 def test_nor_is_a_shutdown_that_cancels_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """The agent learns of the job before it learns of the shutdown."""
     world = at_the_gate(1)
-    monkeypatch.setattr(Departure, "shutdown_begun", lambda _: None)
+    monkeypatch.setattr(Shutdown, "begin", lambda _: None)
     world["c"].services.shut_down(lambda: None)
     world.run(SEC)
     monkeypatch.undo()

@@ -68,8 +68,8 @@ class Proposals:
         self._pending: dict[int, _Pending] = {}
         self._desired: dict[UnitName, tuple[int, Desired]] = {}
         """The desired state last proposed for each unit, with the proposal's number."""
-        self._keyed: dict[Hashable, None] = {}
-        """The keys of the pending proposals from ensure()."""
+        self._keyed: dict[Hashable, int] = {}
+        """The number of each pending proposal from ensure()."""
         self._now = Usec(0)
         self.latency: Final = Histogram()
         """The times from put() until the entry was applied, of the commands that were not refused."""
@@ -138,8 +138,7 @@ class Proposals:
                 settled(change)
 
         if key not in self._keyed:
-            self._keyed[key] = None
-            self.put(command, ended, timeout_usec=timeout_usec)
+            self._keyed[key] = self.put(command, ended, timeout_usec=timeout_usec)
 
     def is_pending(self, key: Hashable) -> bool:
         """Whether a proposal from ensure() with this key is not settled yet."""
@@ -148,6 +147,11 @@ class Proposals:
     def withdraw(self, number: int) -> None:
         """Stop retrying a pending proposal and settle it as unknown. It may be in the log already."""
         self._pending.pop(number).settled(None)
+
+    def withdraw_keyed(self, key: Hashable) -> None:
+        """Withdraw the proposals from ensure() with this key, or with a tuple that begins with it."""
+        for one in [one for one in self._keyed if one == key or (isinstance(one, tuple) and one[0] == key)]:
+            self.withdraw(self._keyed[one])
 
     def discard(self, unit: UnitName) -> None:
         """Drop what is known of a forgotten template instance."""

@@ -49,6 +49,11 @@ class Timers:
             self._heap = [one for one, _ in self._running.values()]
             heapify(self._heap)
 
+    def at_latest(self, key: Hashable, at: Usec, action: Action | None = None) -> None:
+        """Like set(), but do not put off a timer that is running."""
+        running = self.at(key)
+        self.set(key, at if running is None else min(at, running), action)
+
     def at(self, key: Hashable) -> Usec | None:
         """Return when the timer of a key fires; None if it has none, or has fired."""
         known = self._running.get(key)

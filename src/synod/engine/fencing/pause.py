@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl pause`` and ``resume``: tells the administrator when the network may be interrupted.
 
-While the cluster is paused, each node withdraws its watchdog in the log (units/reporter.py), and disarms it
-when it has applied that entry (watchdog.py). The commit alone is not enough for the administrator: a node
+While the cluster is paused, each node withdraws its watchdog in the log (units/registration.py), and disarms
+it when it has applied that entry (watchdog.py). The commit alone is not enough for the administrator: a node
 that is cut off before it learns of the commit still stops its units. So each node *confirms* the pause in a
 further entry, and ``pause`` waits for those entries (docs/safety.md, 3.9).
 

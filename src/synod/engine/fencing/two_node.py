@@ -9,7 +9,7 @@ the requirements; this module obtains the proof.
 Both voters may be alive and have a fence device. To avoid a fence race, the voter with more grants has a
 *head start*: the other waits for longer than a device takes to act, unless its device reports the partner as
 off (switch_off.py). An orderly departure causes no tie: the voter becomes a learner first
-(cluster/leader.py, cluster/departure.py). So does a voter that has to fence itself.
+(cluster/leader.py, cluster/departing.py). So does a voter that has to fence itself.
 
 In a cluster of two machines, a node that has lost its partner is *alone* until it has the proof. The end of
 a lease could never be committed there. So the nodes use no watchdogs, and each keeps running and recovering

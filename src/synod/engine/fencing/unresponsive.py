@@ -117,7 +117,7 @@ class UnresponsiveManager:
         self._report("This node will be reset or fenced, so that other nodes can take over its units.")
         has_lease = bool(view.is_watchdog_running) and not view.relies_on_device
         if view.is_shutting_down and (has_lease or not has_device):
-            self._departure.end_with_lease()
+            self._departure.shutdown.end_with_lease()
         else:
             since = view.state.nodes[view.me].since
             self._propose(SetNode(node=view.me, state=NodeState.LOST, boot=view.boot, since=since))

@@ -15,7 +15,9 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.usec import Usec
-from synod.engine.cluster.departure import CHECK_USEC, EXTENSION_USEC, LEAVE_USEC, Departure
+from synod.engine.cluster.departing import EXTENSION_USEC, LEAVE_USEC
+from synod.engine.cluster.departure import Departure
+from synod.engine.cluster.leave import CHECK_USEC
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Extend, Reply

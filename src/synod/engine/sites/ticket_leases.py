@@ -12,7 +12,7 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.engine.cluster.departure import FOR_EVER
+from synod.engine.cluster.departing import FOR_EVER
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import TicketLeaseReply, TicketLeaseRequest

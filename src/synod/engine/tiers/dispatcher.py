@@ -201,7 +201,7 @@ class Tiers:
         if attach != self._attach:
             self._attach = attach
             view.outbox.send(parent, attach)
-        if self._announced_boot != view.boot and self._components.reporter.is_complete:
+        if self._announced_boot != view.boot and self._components.reporter.observations.is_complete:
             self._announced_boot = view.boot
             self._components.readiness.announce(parent, parent)
 
