@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The daemon: the parts of the agent that run on members and non-members, and init, join and leave.
+"""The daemon: the parts of the agent that run on members and non-members, its start, and degraded mode.
 
 The daemon reports that it is ready as soon as its socket listens, long before there is a quorum, because the
 boot must never wait for the cluster.
@@ -8,24 +8,18 @@ boot must never wait for the cluster.
 import asyncio
 import contextlib
 import logging
-import os
-import sys
-from collections.abc import Mapping
-from dataclasses import replace
-from typing import Final, NoReturn
+from collections.abc import AsyncIterator, Mapping
+from typing import Final
 
 from synod.agent.api import networks, survey
 from synod.agent.api.dispatch import Dispatcher
+from synod.agent.api.enrollment import EnrollmentService
 from synod.agent.api.event_service import EventService
 from synod.agent.api.locks import LockService
 from synod.agent.api.restricted import Restricted
 from synod.agent.local.clock import CoalescedTimer, boot_id
 from synod.agent.local.control_socket import Client, ControlServer
-from synod.agent.local.data import DataService
-from synod.agent.local.disks import DiskService
-from synod.agent.local.health import HealthChecks
 from synod.agent.local.installer import Installer
-from synod.agent.local.jobs import JobRunner
 from synod.agent.local.manager_monitor import ManagerMonitor
 from synod.agent.local.mask import DEPARTURE_SEC, is_masked
 from synod.agent.local.port import Port
@@ -33,44 +27,31 @@ from synod.agent.local.reserves import Reserves
 from synod.agent.local.startup import Startup
 from synod.agent.local.unit_monitor import UnitMonitor
 from synod.agent.member.degraded import DegradedMode, message_id_of
-from synod.agent.member.enrollment import (
-    FOUNDER_NOTE,
-    UNHEARD_NOTE,
-    Joiner,
-    choose_address,
-    found,
-    note_of_join,
-    own_name,
-    wall_clock_usec,
-)
-from synod.agent.member.log_backend import PLACES, contradiction, open_log
+from synod.agent.member.log_backend import contradiction, open_log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Membership, MembershipFiles
-from synod.agent.member.runtime import GUARD_SEC, RunningMember, as_error
+from synod.agent.member.reexecution import Reexecution
+from synod.agent.member.runtime import RunningMember
 from synod.agent.recovery.generation import complete_generation
 from synod.agent.recovery.stored_versions import require_known
 from synod.agent.recovery.verbs import Recovery
-from synod.api.replies import Founded, Joined
 from synod.base.errors import (
     ConfigError,
     CopyError,
     DivergedError,
     LostError,
     NotConfiguredError,
-    RefusedError,
     ReplicaError,
     StorageError,
     SupersededError,
     SynodError,
 )
 from synod.base.ids import UnitName
-from synod.base.links import split_addresses
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import EMBEDDED
 from synod.engine.fencing.lease import PING_USEC
 from synod.engine.protocol.events import BootOver, Event, PersistFailed, ShutdownBegun
-from synod.engine.protocol.requests import InitRequest, KeepToken, StopAgent
-from synod.engine.status import pairs
+from synod.engine.protocol.requests import StopAgent
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
 from synod.host.notify import Notifier
@@ -79,18 +60,7 @@ from synod.host.runtime_files import GateFiles
 from synod.host.systemd.bus import Bus
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 from synod.log.wal.replay import RejoinRequiredError
-from synod.model.commands import RequestedRole
-from synod.model.unit_state import SHUTDOWN
-from synod.net.authority import fingerprint
-from synod.net.keys import load_identity
-from synod.net.tokens import LIFETIME_USEC, hash_secret, new_token, parse_token
 
-PORT_DEFAULT: Final = 8470
-"""The default port, which the printed join command omits."""
-DEVICE_CHECKS_SEC: Final = 10.0
-"""How long ``join`` waits for both nodes of a pair to check their fence devices."""
-CATCH_UP_SEC: Final = 10.0
-"""How long a join waits for the log, which the next command will need. Enough for several elections."""
 RETRY_SEC: Final = 1.0
 """The interval between retries while PID 1 does not answer, or the agent cannot work."""
 WORKING_SEC: Final = 10.0
@@ -100,8 +70,6 @@ LOOK_SEC: Final = 0.1
 
 FLUSH_SEC: Final = 0.3
 """The delay between leaving and deleting the membership, to send the reply and the last acknowledgements."""
-REPLY_SEC: Final = 0.05
-"""The same delay after a log migration. It is short, as no lease is renewed until the new log works."""
 
 _logger = logging.getLogger(__name__)
 
@@ -115,7 +83,7 @@ class Daemon:
         self._port = Port()
         self._paths = paths
         self._reserves = Reserves(paths, journal)
-        self._journal = journal
+        self.journal = journal
         self._notifier = notifier
         self._generated = Generated(paths)
         self.files = MembershipFiles(paths)
@@ -131,25 +99,25 @@ class Daemon:
             self.feed,
             settings.of_units,
         )
+        self.annotations, self.jobs = self._unit_monitor.annotations, self._unit_monitor.jobs
         self._installer = Installer(paths, self._unit_monitor, is_refusing=settings.accept_files == "no")
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None
         self._events = EventService(
             paths, settings.history_usec, shares_output=settings.accept_files != "no"
         )
-        self._dispatcher = Dispatcher(self, self._events, LockService(self._gate_files.locks))
+        self._enrolling = asyncio.Lock()
+        enrollment = EnrollmentService(paths, startup, self.files, self._unit_monitor, self._enrolling)
+        self._dispatcher = Dispatcher(self, self._events, enrollment, LockService(self._gate_files.locks))
         self.control = ControlServer(
             paths.agent_socket, self._dispatcher.waiters.ask, self._dispatcher.ask, self._dispatcher.gone
         )
         self._api_socket = paths.api_socket
-        self._joiner = Joiner(self.files)
-        self._enrolling = asyncio.Lock()
         self._has_left = asyncio.Event()
         self._exclusions: asyncio.Queue[LostError] = asyncio.Queue()
         self.recovery = Recovery(settings, self.files, self._watchdog, self._enrolling)
-        self._moved: asyncio.Queue[Membership] = asyncio.Queue()
+        self._reexecution = Reexecution(startup, self._port, lambda: self.member, self._stop)
         self._has_begun = asyncio.Event()
-        self._has_write_failed = asyncio.Event()
         self._is_signalled = False
 
     @property
@@ -157,33 +125,9 @@ class Daemon:
         """The open client connections, by number."""
         return self.control.clients
 
-    @property
-    def journal(self) -> Journal:
-        """The journal of this machine."""
-        return self._journal
-
-    @property
-    def jobs(self) -> JobRunner:
-        """The job runner, through which handlers query PID 1."""
-        return self._unit_monitor.jobs
-
-    @property
-    def disks(self) -> DiskService:
-        """The mounts that synod-disks.service watches."""
-        return self._unit_monitor.disks
-
-    @property
-    def health_checks(self) -> HealthChecks:
-        """The checks of this node's units."""
-        return self._unit_monitor.health_checks
-
-    @property
-    def data(self) -> DataService:
-        """The services at whose data synod-disks.service looks."""
-        return self._unit_monitor.data
-
     async def run(self) -> None:
         """Serve until cancelled."""
+        again = self._reexecution
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._bus.run(), name="bus")
             tasks.create_task(self._unit_monitor.manager.run(), name="manager")
@@ -191,26 +135,26 @@ class Daemon:
             tasks.create_task(monitor.run(), name="manager-monitor")
             tasks.create_task(self._ping_service_manager(), name="watchdog")
             tasks.create_task(self._clean_up_after_leave(), name="leaving")
-            tasks.create_task(self._reexecute_after_migration(), name="log")
-            tasks.create_task(self._reexecute_after_canceled_shutdown(), name="staying")
+            tasks.create_task(again.after_migration(self.files), name="log")
+            tasks.create_task(again.after_canceled_shutdown(self._unit_monitor), name="staying")
             tasks.create_task(self._unit_monitor.power_off_on_request(), name="poweroff")
             tasks.create_task(self._unit_monitor.report_jobs(), name="jobs")
             tasks.create_task(self._degrade_when_excluded(), name="excluded")
-            tasks.create_task(self._reexecute_after_recovery(), name="recovery")
-            tasks.create_task(self._reexecute_after_disk_recovery(), name="writing")
+            tasks.create_task(again.after_recovery(self.recovery.is_committed), name="recovery")
+            tasks.create_task(again.after_disk_recovery(self._reserves, self._watchdog), name="writing")
             tasks.create_task(self._keep_trying(), name="start")
             await self.begun()
-            tasks.create_task(self._unit_monitor.keep_read(), name="annotations")
+            tasks.create_task(self.annotations.keep_read(), name="annotations")
             tasks.create_task(self._reserves.keep_filled(), name="reserves")
 
     def end(self) -> None:
         """Handle SIGTERM and SIGINT: wake until_ended(), which checks for a mask and returns."""
         self._is_signalled = True
-        self._unit_monitor.reloaded.set()
+        self.annotations.reloaded.set()
 
     async def until_ended(self) -> None:
         """Wait for end() or for a mask. With a mask, do the work of ExecStop=, which PID 1 has forgotten."""
-        reloaded = self._unit_monitor.reloaded
+        reloaded = self.annotations.reloaded
         while await reloaded.wait():
             reloaded.clear()
             if await is_masked(self._paths, self.jobs):
@@ -235,7 +179,7 @@ class Daemon:
                 await self.degraded_mode.yield_floating()
             await asyncio.sleep(RETRY_SEC)
         if self.degraded_mode is not None:
-            self._journal.send("Leaving degraded mode.", priority=Priority.NOTICE)
+            self.journal.send("Leaving degraded mode.", priority=Priority.NOTICE)
         self.degraded_mode = None
         self._has_begun.set()
         with contextlib.suppress(TimeoutError):
@@ -257,8 +201,7 @@ class Daemon:
             await self.control.start()
             await self.control.start_restricted(self._api_socket, Restricted(self._dispatcher.ask).ask)
         if not self._startup.check():
-            await self._stop()
-            self._reexecute()
+            await self._reexecution.now()
         require_known(self._paths)
         if self.files.recovery.exists():
             await self._bus.wait_connected()
@@ -316,7 +259,7 @@ class Daemon:
         reason = str(error)
         if self.degraded_mode is None or self.degraded_mode.reason != reason:
             kind = message_id_of(error)
-            self._journal.send(reason, priority=Priority.ERR, message_id=kind, SYNOD_REASON=reason)
+            self.journal.send(reason, priority=Priority.ERR, message_id=kind, SYNOD_REASON=reason)
             self._notifier.ready(f"in degraded mode: {reason}")
         if isinstance(error, LostError | ReplicaError):
             self._port.release()
@@ -325,14 +268,14 @@ class Daemon:
             return
         manager = self._unit_monitor.manager
         self.degraded_mode = DegradedMode(reason, self._gate_files, self._watchdog, manager, self.jobs)
-        self._unit_monitor.reread()
+        self.annotations.reread()
         self._has_begun.set()
         has_void_grants = isinstance(error, DivergedError | CopyError | SupersededError)
         await self.degraded_mode.yield_lease(has_valid_grants=not has_void_grants)
 
     def warnings(self) -> list[str]:
         """Return the problems of this machine that will keep the agent from doing its work."""
-        found = self._startup.warning(), *self._unit_monitor.warnings
+        found = self._startup.warning(), *self.annotations.warnings
         return [*self._reserves.shortages(), *filter(None, found)]
 
     async def foreign_files(self, digests: Mapping[str, str]) -> list[str]:
@@ -345,11 +288,6 @@ class Daemon:
             return self._startup.changed_settings()
         return []
 
-    def _require_current_settings(self) -> None:
-        """Raise ConfigError if a membership would begin with other settings than those in the files."""
-        if warning := self._startup.warning():
-            raise ConfigError(warning)
-
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member. No request is answered before that."""
         await self._has_begun.wait()
@@ -358,7 +296,7 @@ class Daemon:
         """Read the annotation of a unit that PID 1 has not loaded yet."""
         view = self.member.node.view if self.member is not None else None
         is_new = view is not None and not view.is_booting and not view.state.is_adopted(unit)
-        await self._unit_monitor.know(unit, awaits_first_read=is_new)
+        await self.annotations.know(unit, awaits_first_read=is_new)
 
     async def daemon_reload(self) -> None:
         """Run a daemon-reload. The unit monitor reads the annotations afterwards."""
@@ -387,7 +325,7 @@ class Daemon:
 
         def feed_from_log(event: Event) -> None:
             if isinstance(event, PersistFailed) and membership.log == EMBEDDED:
-                self._has_write_failed.set()
+                self._reexecution.has_write_failed.set()
             self.feed(event)
 
         async with contextlib.AsyncExitStack() as undo:
@@ -404,14 +342,14 @@ class Daemon:
                 hardware_watchdog=self._hardware,
                 unit_monitor=self._unit_monitor,
                 installer=self._installer,
-                journal=self._journal,
+                journal=self.journal,
                 clients=self._dispatcher,
                 left=self._has_left.set,
                 log=log,
-                migration=Migration(settings, files, membership, self._moved.put_nowait),
+                migration=Migration(settings, files, membership, self._reexecution.moved.put_nowait),
             )
             undo.pop_all()
-        self._events.attach(self.member, self._unit_monitor, self._journal)
+        self._events.attach(self.member, self._unit_monitor, self.journal)
         networks.serve_peers(self.member.calls)
         survey.serve_peers(self, self.member.calls)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
@@ -422,7 +360,7 @@ class Daemon:
             self.feed(BootOver())
         if self._unit_monitor.is_stopping:
             self.feed(ShutdownBegun())
-        self._unit_monitor.reread()
+        self.annotations.reread()
 
     async def _query_boot_state(self) -> tuple[int, bool]:
         """Query PID 1 for the number of soft-reboots, and whether the machine is still booting.
@@ -440,7 +378,7 @@ class Daemon:
 
     def reload(self) -> None:
         """Read the annotations again. Settings take effect only when the agent starts."""
-        self._unit_monitor.reread()
+        self.annotations.reread()
 
     async def _ping_service_manager(self) -> None:
         """Ping PID 1, and shorten WatchdogSec= so that a hung agent is restarted before its lease ends.
@@ -458,121 +396,17 @@ class Daemon:
 
     # Joining and leaving a cluster
 
-    async def init(self, cluster: str, address: str | None, port: int | None) -> Founded:
-        """Create a cluster, and return a join command. Repeating the call only returns a new command."""
-        async with self._enrolling:
-            is_already = self.member is not None
-            if self.member is None:
-                await self._found(cluster, address, port)
-            elif self.member.membership.cluster != cluster:
-                raise RefusedError(
-                    f"this node is a member of cluster '{self.member.membership.cluster}'; "
-                    "leave it first with: synodctl leave"
-                )
-            token = await self.token(RequestedRole.AUTOMATIC, LIFETIME_USEC)
-            assert self.member is not None
-            where = _endpoint(self.member.membership)
-            return {
-                "token": token,
-                # All users can see a command line, but not the standard input.
-                "join": f"synodctl join {where} --token-file - <<END\n{token}\nEND",
-                "already": is_already,
-                "note": "" if is_already else FOUNDER_NOTE,
-            }
-
-    async def _found(self, cluster: str, address: str | None, port: int | None) -> None:
-        self._require_current_settings()
-        node = own_name()
-        address = choose_address(address, self._settings.address, None)
-        port, log = port or self._settings.port, self._settings.log
-        membership = found(self.files, cluster, node, address, port, log)
+    @contextlib.asynccontextmanager
+    async def enroll(self, membership: Membership) -> AsyncIterator[RunningMember]:
+        """Start a new membership. It is saved after the block, or deleted if that raises a SynodError."""
         try:
             await self._start(membership, is_new=True)
-            assert self.member is not None
-            status, text = await self.member.ask(
-                InitRequest(
-                    cluster=cluster,
-                    cluster_id=membership.cluster_id,
-                    address=membership.address,
-                    port=membership.port,
-                    fingerprint=membership.members[0].fingerprint,
-                )
-            )
-            if status:
-                raise as_error(status, text)
+            yield self.require_member()
             self.files.save(membership)
         except SynodError:
             await self._undo()
             raise
-        await self._unit_monitor.manager.daemon_reload()
-
-    async def join(
-        self, host: str, port: int | None, token: str, role: str, address: str | None, *, is_forced: bool
-    ) -> Joined:
-        """Join an existing cluster. Repeating the call has no effect.
-
-        Unless ``is_forced``, the cluster refuses a machine that runs a further copy of an exclusive unit.
-        """
-        async with self._enrolling:
-            if self.member is not None:
-                self._check_same_cluster(token)
-                return {"cluster": self.member.membership.cluster, "already": True}
-            self._require_current_settings()
-            node, own_port = own_name(), self._settings.port
-            address = choose_address(address, self._settings.address, host)
-            running = [] if is_forced else await self._unit_monitor.running()
-            membership = await self._joiner.join(
-                node, host, port or own_port, token, role, address, own_port, self._settings.log, running
-            )
-            try:
-                await self._start(membership, is_new=True)
-                self.files.save(membership)
-            except SynodError:
-                await self._undo()
-                raise
-            await self._unit_monitor.manager.daemon_reload()
-            has_log = await self.require_member().catch_up(CATCH_UP_SEC)
-            note = note_of_join(membership) if has_log else UNHEARD_NOTE
-            row = await self._row_of_pair() if has_log else []
-            return {"cluster": membership.cluster, "already": False, "note": note, "row": row}
-
-    async def _row_of_pair(self) -> list[str]:
-        """Describe the row of synod-quorum(7) that applies. Installed devices get time for their checks."""
-        node = self.require_member().node
-        if not node.log_core.voters:
-            return []  # the quorum is that of etcd
-        for _ in range(int(DEVICE_CHECKS_SEC / GUARD_SEC)):
-            if pairs.setup_of(node.state) is not pairs.PLAIN or not self._paths.fence_configured.exists():
-                break
-            await asyncio.sleep(GUARD_SEC)
-        setup = pairs.setup_of(node.state, watches_disk=self._paths.fence_disk.exists())
-        return pairs.describe(setup) if setup else []
-
-    def _check_same_cluster(self, token: str) -> None:
-        from_here = fingerprint(load_identity(self.files.keys).authority_pem)
-        if not parse_token(token).is_for(from_here):
-            assert self.member is not None
-            raise RefusedError(
-                f"this node is a member of cluster '{self.member.membership.cluster}', but the token is "
-                "for another cluster; leave first with: synodctl leave"
-            )
-
-    async def token(self, role: RequestedRole, lifetime_usec: int) -> str:
-        """Create a one-time join token for a role, or for any role if that is AUTOMATIC."""
-        member = self.require_member()
-        token = new_token(fingerprint(load_identity(self.files.keys).authority_pem))
-        now = wall_clock_usec()
-        request = KeepToken(
-            token=token.id,
-            secret_hash=hash_secret(token.secret),
-            role=role,
-            at_usec=now,
-            expires_usec=now + lifetime_usec,
-        )
-        status, text = await member.ask(request)
-        if status:
-            raise as_error(status, text)
-        return token.text
+        await self.daemon_reload()
 
     def require_member(self) -> RunningMember:
         """Return the running member. Raises NotConfiguredError if this machine is not a member."""
@@ -593,62 +427,9 @@ class Daemon:
             await member.stop()
         self._port.release()
         self._reserves.forget()
-        self._has_write_failed.clear()
+        self._reexecution.has_write_failed.clear()
         self.files.forget()
         self._gate_files.allow_soft_reboot()
-
-    async def _reexecute_after_migration(self) -> None:
-        """Wait for a log migration, then re-execute the agent with the new log, as after an upgrade."""
-        membership = await self._moved.get()
-        _logger.info("The cluster's log was migrated and is now kept %s.", PLACES[membership.log])
-        await asyncio.sleep(REPLY_SEC)
-        own = self.member.membership if self.member is not None else membership
-        await self._stop()
-        self.files.save(replace(membership, address=own.address, address_serial=own.address_serial))
-        self._reexecute()
-
-    async def _reexecute_after_recovery(self) -> None:
-        """Wait until a new generation is committed, then re-execute the agent, which completes it."""
-        await self.recovery.is_committed.wait()
-        await asyncio.sleep(REPLY_SEC)
-        await self._stop()
-        self._reexecute()
-
-    async def _reexecute_after_canceled_shutdown(self) -> None:
-        """Wait until a shutdown is canceled, then re-execute the agent, so that it registers again."""
-        await self._unit_monitor.called_off.wait()
-        _logger.warning("The shutdown was canceled: this node stays in the cluster.")
-        # The stop of the drain service requested this agent's departure. If that stop were still running, it
-        # would send the same request to the next agent.
-        try:
-            await self._unit_monitor.manager.start_unit(SHUTDOWN)
-        except SynodError as error:
-            _logger.warning("Cannot start %s, so the next shutdown may not be orderly: %s", SHUTDOWN, error)
-        await self._stop()
-        self._reexecute()
-
-    async def _reexecute_after_disk_recovery(self) -> None:
-        """Wait until a write to the log has failed. Begin anew from the disk as soon as it works again.
-
-        Meanwhile the engine keeps its streams, so that no device fences this node, and stops the units that
-        depend on the lease. A restart would interrupt those stops, so re-execute only while the lease is
-        fresh or the watchdog is disarmed. The first case also requires a registered agent: otherwise
-        repeated restarts could renew the lease although every write fails.
-        """
-        while await self._has_write_failed.wait():
-            await asyncio.sleep(RETRY_SEC)
-            if await self._reserves.can_write_log() and self.member is not None:
-                node = self.member.node
-                if self._watchdog.deadline is None or (node.view.is_registered and node.lease.is_fresh):
-                    break
-        _logger.info("The disk accepts writes again, reading the log anew.")
-        await self._stop()
-        self._reexecute()
-
-    def _reexecute(self) -> NoReturn:
-        self._startup.worked()
-        self._port.keep_across_exec()
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (no shell is wanted)
 
     async def _stop(self) -> None:
         await self.control.stop()
@@ -680,9 +461,3 @@ class Daemon:
                 _logger.warning("The daemon-reload failed; units stay gated until you repeat it: %s", error)
             for client in asked:
                 self._dispatcher.dismiss(client)
-
-
-def _endpoint(membership: Membership) -> str:
-    address = split_addresses(membership.address)[0]
-    host = f"[{address}]" if ":" in address else address
-    return host if membership.port == PORT_DEFAULT else f"{host}:{membership.port}"

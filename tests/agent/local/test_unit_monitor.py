@@ -31,7 +31,7 @@ class Generated:
     def check(self) -> SimpleNamespace:
         self.readings += 1
         assert self.home is not None
-        self.home.track((DB,))
+        self.home.annotations.track((DB,))
         return SimpleNamespace(restored=self.restored, ungated=self.ungated, needs_reload=False)
 
     def problems(self) -> tuple[str, ...]:
@@ -73,8 +73,8 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
     )
     generated.home = home
     monkeypatch.setattr(home.jobs, "read", read)
-    home.reread()
-    reading = asyncio.ensure_future(home.keep_read())
+    home.annotations.reread()
+    reading = asyncio.ensure_future(home.annotations.keep_read())
     async with asyncio.timeout(30):
         while not events:
             await asyncio.wait([reading], timeout=0.01)
@@ -114,7 +114,7 @@ async def test_only_drop_ins_that_had_a_copy_are_reported_as_restored() -> None:
     )
     generated.home = home
     home.jobs.read = read  # type: ignore[method-assign]
-    await home._read_changes()
+    await home.annotations._read_changes()
     restored, ungated = texts
     assert "left web.service without a gate; the last good drop-ins were restored" in restored
     assert "left new.service without a gate; there are no saved drop-ins" in ungated
@@ -130,7 +130,7 @@ async def test_the_units_are_reported_although_no_drop_in_can_be_written() -> No
     texts, events = list[str](), list[Event]()
     journal = SimpleNamespace(send=lambda text, **_: texts.append(text))
     monitor = unit_monitor.UnitMonitor(Bus(), Full(), None, journal, events.append, {})
-    await monitor._read_changes()
+    await monitor.annotations._read_changes()
     assert [type(event) for event in events] == [SpecsLoaded]
     assert texts == ["Cannot update the drop-ins, retrying: No space left on device"]
 

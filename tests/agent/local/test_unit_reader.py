@@ -158,12 +158,18 @@ class Listener:
     @property
     def result(self) -> tuple[object, ...]:
         monitor, loaded = self.monitor, self.loaded
-        return loaded.specs, loaded.errors, loaded.triggers, monitor.aliases, monitor.templates
+        return (
+            loaded.specs,
+            loaded.errors,
+            loaded.triggers,
+            monitor.annotations.aliases,
+            monitor.annotations.templates,
+        )
 
     async def read(self) -> None:
         """Let the agent do the work that is due, as far as its next event."""
         self.has_read.clear()
-        task = asyncio.create_task(self.monitor.keep_read())
+        task = asyncio.create_task(self.monitor.annotations.keep_read())
         ready = asyncio.create_task(self.has_read.wait())
         done, _ = await asyncio.wait([task, ready], timeout=120, return_when=asyncio.FIRST_COMPLETED)
         assert done == {ready}, done
@@ -177,8 +183,8 @@ async def agent(systemd: LoadingSystemd, logged: set[UnitName] | None = None) ->
     tasks = [asyncio.create_task(one.bus.run()), asyncio.create_task(one.monitor.manager.run())]
     try:
         await one.bus.wait_connected()
-        one.monitor.set_logged(logged or (), ())
-        one.monitor.reread()
+        one.monitor.annotations.set_logged(logged or (), ())
+        one.monitor.annotations.reread()
         await one.read()
         yield one
     finally:
@@ -269,14 +275,14 @@ async def test_the_result_equals_that_of_a_full_read(systemd: LoadingSystemd, se
             if random.random() < 0.5:
                 systemd.run(random.choice(NAMED[:-1]))
             if random.random() < 0.3:
-                await old.monitor.know(UnitName(random.choice(INSTANCES)))
+                await old.monitor.annotations.know(UnitName(random.choice(INSTANCES)))
             reloads = systemd.count("Reload")
             if random.random() < 0.35:  # the files have changed without a reload
                 old.monitor.on_connected()
                 await old.read()
             else:
                 systemd.run(random.choice(NAMED[:-1]), is_silent=True)
-                await old.monitor.reload()
+                await old.monitor.annotations.reload()
                 reloads += 1
             while reloads != systemd.count("Reload"):  # the agent has removed a drop-in, and has reloaded
                 reloads = systemd.count("Reload")
@@ -311,7 +317,7 @@ async def crowded(systemd: LoadingSystemd) -> AsyncIterator[Listener]:
 async def test_a_reload_without_a_change_only_lists_the_units(
     systemd: LoadingSystemd, crowded: Listener
 ) -> None:
-    await crowded.monitor.reload()
+    await crowded.monitor.annotations.reload()
     assert {member for member, _ in systemd.calls} == {"Reload", "ListUnitsByPatterns"}
     assert len(systemd.calls) < 5
     assert (len(crowded.loaded.specs), crowded.loaded.units) == (12, ())
@@ -319,7 +325,7 @@ async def test_a_reload_without_a_change_only_lists_the_units(
 
 async def test_a_reload_reads_the_changed_unit_alone(systemd: LoadingSystemd, crowded: Listener) -> None:
     systemd.put(f"{ETC}/u10.service", f"{ANNOTATED}Priority=7\n")
-    await crowded.monitor.reload()
+    await crowded.monitor.annotations.reload()
     assert len(systemd.calls) < 10
     assert systemd.asked_about() == {"u10.service"}
     assert [spec.unit for spec in crowded.loaded.specs if spec.priority == 7] == ["u10.service"]
@@ -328,7 +334,7 @@ async def test_a_reload_reads_the_changed_unit_alone(systemd: LoadingSystemd, cr
 
 async def test_a_new_instance_is_read_alone(systemd: LoadingSystemd, crowded: Listener) -> None:
     systemd.put(f"{ETC}/u10.service", f"{ANNOTATED}Priority=7\n")
-    await crowded.monitor.know(UnitName("job@a.service"))
+    await crowded.monitor.annotations.know(UnitName("job@a.service"))
     assert "job@a.service" in crowded.known
     assert "job@a.service.d" in systemd.fallbacks()
     assert not [body for _, body in systemd.calls if ["*"] in body]
@@ -344,7 +350,7 @@ async def test_an_edit_is_read_again_when_a_reload_has_refused_it(
     await crowded.read()
     assert "u0.service" in crowded.known, "PID 1 still has the old contents"
     systemd.run("u0.service")
-    await crowded.monitor.reload()
+    await crowded.monitor.annotations.reload()
     assert "u0.service" not in crowded.known
 
 
@@ -357,13 +363,13 @@ JOB = UnitName("job@a.service")
 async def test_an_instance_without_a_row_is_forgotten(
     systemd: LoadingSystemd, crowded: Listener, is_reloaded: bool
 ) -> None:
-    await crowded.monitor.know(JOB)
-    crowded.monitor.set_logged([JOB], ())
+    await crowded.monitor.annotations.know(JOB)
+    crowded.monitor.annotations.set_logged([JOB], ())
     if is_reloaded:  # the generator then lists the instance
-        await crowded.monitor.reload()
-    assert await crowded.monitor.unnamed([JOB], is_thorough=True) == {JOB}
+        await crowded.monitor.annotations.reload()
+    assert await crowded.monitor.annotations.unnamed([JOB], is_thorough=True) == {JOB}
     systemd.calls.clear()
-    crowded.monitor.set_logged([], ())
+    crowded.monitor.annotations.set_logged([], ())
     await crowded.read()
     assert JOB not in crowded.known
     assert crowded.monitor.manager.last_state(JOB) is None
@@ -377,11 +383,11 @@ async def test_an_instance_without_a_row_is_forgotten(
 async def test_an_instance_that_is_being_started_outlives_its_row(
     systemd: LoadingSystemd, crowded: Listener, has_job: bool
 ) -> None:
-    await crowded.monitor.know(JOB)
-    crowded.monitor.set_logged([JOB], ())
+    await crowded.monitor.annotations.know(JOB)
+    crowded.monitor.annotations.set_logged([JOB], ())
     if has_job:
         systemd.run(JOB)
-    crowded.monitor.set_logged([], () if has_job else [JOB])
+    crowded.monitor.annotations.set_logged([], () if has_job else [JOB])
     await crowded.read()
     assert JOB in crowded.known
     assert f"{JOB}.d" in systemd.fallbacks()
@@ -393,9 +399,11 @@ async def test_only_the_hold_of_a_completed_instance_is_stopped(
 ) -> None:
     hold = systemd.add(f"synod-hold@{JOB}.service", active="active", sub="exited")
     systemd.add(JOB, active=active)
-    assert await crowded.monitor.unnamed([JOB]) == ({JOB} if active == "inactive" else set())
+    assert await crowded.monitor.annotations.unnamed([JOB]) == ({JOB} if active == "inactive" else set())
     assert hold.active == "active"
-    assert await crowded.monitor.unnamed([JOB], is_thorough=True) == set(), "PID 1 has kept it loaded"
+    assert await crowded.monitor.annotations.unnamed([JOB], is_thorough=True) == set(), (
+        "PID 1 has kept it loaded"
+    )
     assert hold.active == ("inactive" if active == "inactive" else "active")
 
 
@@ -423,4 +431,4 @@ async def test_what_names_an_instance(
         systemd.link(path, f"/{ETC}/job@.service")
     else:
         systemd.put(path, text)
-    assert await crowded.monitor.unnamed([JOB, other], is_thorough=True) == {other}
+    assert await crowded.monitor.annotations.unnamed([JOB, other], is_thorough=True) == {other}

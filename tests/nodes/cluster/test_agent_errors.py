@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from harness.cluster import Cluster
-from synod.agent.daemon import PORT_DEFAULT
+from synod.agent.api.enrollment import PORT_DEFAULT
 from synod.base.exits import ExitStatus
 from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import Cluster
-from synod.agent.daemon import PORT_DEFAULT
+from synod.agent.api.enrollment import PORT_DEFAULT
 from synod.base.exits import ExitStatus
 from tests.nodes.labs import FAST_LEASE
 

@@ -7,27 +7,25 @@ PENDING. It refuses a request by raising a SynodError.
 
 import inspect
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Protocol, TypeVar, overload
 
 from synod.agent.api.long_waits import LongWaits
+from synod.agent.local.annotations import Annotations
 from synod.agent.local.control_socket import Client
-from synod.agent.local.data import DataService
-from synod.agent.local.disks import DiskService
-from synod.agent.local.health import HealthChecks
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
+from synod.agent.member.membership import Membership
 from synod.agent.member.runtime import RunningMember
 from synod.agent.recovery.verbs import Recovery
 from synod.api.methods import Method, ReplyT
-from synod.api.replies import Founded, Joined
 from synod.api.validation import ParamsT
 from synod.api.wire import Reply
 from synod.base.ids import UnitName
 from synod.engine.protocol.events import RequestReceived
 from synod.engine.protocol.requests import Request
 from synod.host.journal import Journal
-from synod.model.commands import RequestedRole
 
 _OwnerT = TypeVar("_OwnerT")
 
@@ -56,16 +54,8 @@ class Agent(Protocol):
         """The job runner, through which handlers query PID 1."""
 
     @property
-    def disks(self) -> DiskService:
-        """The mounts that synod-disks.service watches."""
-
-    @property
-    def health_checks(self) -> HealthChecks:
-        """The checks of this node's units."""
-
-    @property
-    def data(self) -> DataService:
-        """The services at whose data synod-disks.service looks."""
+    def annotations(self) -> Annotations:
+        """This node's annotations, and the checks, disks and data that follow from them."""
 
     @property
     def recovery(self) -> Recovery:
@@ -86,16 +76,8 @@ class Agent(Protocol):
     def require_member(self) -> RunningMember:
         """Return the running member. Raises NotConfiguredError if this machine is not a member."""
 
-    async def init(self, cluster: str, address: str | None, port: int | None) -> Founded:
-        """Create a cluster."""
-
-    async def join(
-        self, host: str, port: int | None, token: str, role: str, address: str | None, *, is_forced: bool
-    ) -> Joined:
-        """Join an existing cluster."""
-
-    async def token(self, role: RequestedRole, lifetime_usec: int) -> str:
-        """Create a one-time join token."""
+    def enroll(self, membership: Membership) -> AbstractAsyncContextManager[RunningMember]:
+        """Start a new membership. It is saved after the block, or deleted if that raises a SynodError."""
 
     async def know(self, unit: UnitName) -> None:
         """Read the annotation of a unit that PID 1 has not loaded yet."""

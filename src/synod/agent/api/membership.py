@@ -1,23 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The methods for joining and leaving, and for the tokens and keys that admit a node."""
+"""The methods for leaving, and for the tokens and keys that admit a node."""
 
 from typing import Final
 
 from synod.agent.api.calls import PENDING, Call, Pending, serves
-from synod.agent.api.nodes import parse_role
 from synod.agent.member.enrollment import wall_clock_usec
 from synod.api import methods
 from synod.api.parameters import (
     ForceParams,
-    InitParams,
-    JoinParams,
     LifetimeParams,
     NodeParams,
     NoParams,
     RevocationParams,
-    TokenParams,
 )
-from synod.api.replies import Founded, Joined, NewToken, TokenInfo
+from synod.api.replies import TokenInfo
 from synod.api.wire import Reply
 from synod.base.errors import NotConfiguredError, UsageError
 from synod.base.ids import SITE_TOKEN_PREFIX, NodeName
@@ -33,24 +29,6 @@ class MembershipService:
     def __init__(self) -> None:
         self.leaving: Final[set[int]] = set()
         """The clients of ``leave``. Their success is reported only after the membership was deleted."""
-
-    @serves(methods.INIT)
-    async def init(self, call: Call, params: InitParams) -> Founded:
-        """Create a cluster."""
-        return await call.agent.init(params["cluster"], params.get("address") or None, params.get("port"))
-
-    @serves(methods.JOIN)
-    async def join(self, call: Call, params: JoinParams) -> Joined:
-        """Join a cluster."""
-        role, own_address = params.get("role") or "automatic", params.get("own_address") or None
-        return await call.agent.join(
-            params["address"],
-            params.get("port"),
-            params["token"],
-            role,
-            own_address,
-            is_forced=params.get("force", False),
-        )
 
     @serves(methods.CHECK_LEAVE)
     async def check_leave(self, call: Call, params: ForceParams) -> Pending[None]:
@@ -76,12 +54,6 @@ class MembershipService:
     async def remove(self, call: Call, params: NodeParams) -> Pending[None]:
         """Remove a node that runs nothing."""
         return call.submit(requests.Remove(node=NodeName(params["node"])))
-
-    @serves(methods.TOKEN)
-    async def token(self, call: Call, params: TokenParams) -> NewToken:
-        """Create a token with which one node can join."""
-        role = parse_role(params.get("role") or "automatic")
-        return {"token": await call.agent.token(role, lifetime_of(params))}
 
     @serves(methods.LIST_TOKENS)
     async def list_tokens(self, call: Call, _: NoParams) -> list[TokenInfo]:

@@ -193,7 +193,7 @@ async def health_check(call: Call, params: CheckParams) -> HealthCheck | None:
     view = call.member.node.view
     if error != view.row(unit).job_notes.get(view.me, JobNote()).check_error:
         await call.member.ask(requests.NoteCheckError(unit=unit, error=error))
-    return call.agent.health_checks.settings(unit)
+    return call.agent.annotations.health_checks.settings(unit)
 
 
 @serves(methods.HEALTH_CHECK_FAILED)
@@ -219,14 +219,14 @@ async def node_checked(call: Call, params: NodeCheckParams) -> Pending[None]:
 @serves(methods.REPORT_DISKS)
 async def report_disks(call: Call, params: DisksParams) -> DiskOrders:
     """Pass a report of synod-disks.service to the engine, and return what it must do."""
-    return call.agent.disks.take(params["disks"], params.get("storage", ()))
+    return call.agent.annotations.disks.take(params["disks"], params.get("storage", ()))
 
 
 @serves(methods.REPORT_DATA)
 async def report_data(call: Call, params: DataParams) -> DataOrders:
     """Pass on where synod-disks.service has found data, and return its next looks when they are due."""
-    call.agent.data.take(params["found"])
-    return await call.agent.data.next_orders()
+    call.agent.annotations.data.take(params["found"])
+    return await call.agent.annotations.data.next_orders()
 
 
 @serves(methods.MOUNT_BUSY)

@@ -107,7 +107,7 @@ class Installer:
         if unmasked and not self._is_refusing:
             try:
                 await asyncio.to_thread(self._install, unmasked)
-                await self._unit_monitor.reload()
+                await self._unit_monitor.annotations.reload()
                 await self._change_links(view, unmasked)
                 await _wait_for_annotations(view)
             except SynodError as failure:
@@ -133,7 +133,7 @@ class Installer:
                 _logger.info("%s %s for the cluster.", "Enabled" if is_enabled else "Disabled", unit)
                 has_changed = True
         if has_changed:
-            await self._unit_monitor.reload()
+            await self._unit_monitor.annotations.reload()
 
     def _install(self, files: Files) -> None:
         containers, names = self._paths.quadlets.parent, unit_files.differing(self._paths, files)

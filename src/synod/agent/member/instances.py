@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Mapping
 from typing import Final
 
+from synod.agent.local.annotations import Annotations
 from synod.agent.local.installer import Ask
-from synod.agent.local.unit_monitor import UnitMonitor
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.engine.context.view import NodeView
@@ -28,9 +28,9 @@ it on another, the first node withdraws its report before the second makes one.
 class InstanceReporter:
     """Proposes ReportUnnamed."""
 
-    def __init__(self, view: NodeView, unit_monitor: UnitMonitor, ask: Ask) -> None:
+    def __init__(self, view: NodeView, annotations: Annotations, ask: Ask) -> None:
         self._view = view
-        self._unit_monitor = unit_monitor
+        self._annotations = annotations
         self._ask = ask
         self._inputs: tuple[object, ...] = ()
         self._idle: Mapping[UnitName, int] = {}
@@ -55,7 +55,7 @@ class InstanceReporter:
         if not is_working:
             return
         self._review_log()
-        unnamed = await self._unit_monitor.unnamed(self._idle)
+        unnamed = await self._annotations.unnamed(self._idle)
         self._checks = {key: checks.get(key, 0) + 1 for key in self._idle.items() if key[0] in unnamed}
         reported = set(self._reported)
         due = [
@@ -63,7 +63,7 @@ class InstanceReporter:
         ]
         # While a member is absent, no row can be removed.
         if due and all(one.state in (NodeState.ONLINE, NodeState.LEFT) for one in view.state.nodes.values()):
-            due = sorted(await self._unit_monitor.unnamed(due, is_thorough=True))
+            due = sorted(await self._annotations.unnamed(due, is_thorough=True))
         else:
             due = []
         if (named := [unit for unit in self._reported if unit not in unnamed]) or due:

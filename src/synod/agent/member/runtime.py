@@ -106,7 +106,7 @@ class RunningMember:
         """Build the components. ``log`` must deliver its events to feed()."""
         self.membership, self.hardware_watchdog = membership, hardware_watchdog
         self._files, self._gate_files, self._watchdog = files, gate_files, watchdog
-        self._clients, self._unit_monitor, self._installer = clients, unit_monitor, installer
+        self._clients, self._annotations, self._installer = clients, unit_monitor.annotations, installer
         self._count, self._rows_seen, self._refused_joins = 0, 0, Refusals()
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
         self._registered, self._members_saved_at = asyncio.Event(), now()
@@ -132,14 +132,14 @@ class RunningMember:
             site_links=self.sites.links,
             gossip=self._gossip_service,
             jobs=unit_monitor.jobs,
-            watch_data=unit_monitor.data.watch,
+            watch_data=unit_monitor.annotations.data.watch,
             gate_files=gate_files,
             journal=journal,
             clients=self,
             activation_filter=unit_monitor.activation_filter,
             watchdog=watchdog,
             fencer=self._fencer,
-            order_disks=unit_monitor.disks.attach(),
+            order_disks=unit_monitor.annotations.disks.attach(),
             power_off=unit_monitor.must_power_off.set,
             left=left,
             log_closed=migration.closed,
@@ -221,7 +221,7 @@ class RunningMember:
         self._tasks += [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
         self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
         self._tasks.append(spawn(watch_hardware(self.hardware_watchdog, self.feed)))
-        self._tasks.append(spawn(InstanceReporter(self.node.view, self._unit_monitor, self.ask).run()))
+        self._tasks.append(spawn(InstanceReporter(self.node.view, self._annotations, self.ask).run()))
         self._tasks += [spawn(self.keys.run(gossip.publish)), spawn(self._prober.run())]
 
     def _count_links(self) -> None:
@@ -272,7 +272,7 @@ class RunningMember:
             self._registered.set()
         if self.node.view.row_changes != self._rows_seen:
             self._rows_seen = self.node.view.row_changes
-            self._unit_monitor.set_logged(self.node.state.rows, self.node.requested_units)
+            self._annotations.set_logged(self.node.state.rows, self.node.requested_units)
 
     @property
     def is_working(self) -> bool:
@@ -441,7 +441,7 @@ class RunningMember:
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
                 # Only after a change, because listing the tracked units visits every unit.
                 seen = news
-                self._unit_monitor.track(self.node.tracked_units)
+                self._annotations.track(self.node.tracked_units)
                 self._sleep.set(is_wanted=self.node.view.me in self.node.view.grant_holders)
             if not self.node.view.is_registered:
                 continue

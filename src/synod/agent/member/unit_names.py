@@ -53,8 +53,8 @@ class UnitNames:
 
     def notice(self) -> None:
         """Wake run() if one of its inputs has changed. Call after each event."""
-        view, state, monitor = self._view, self._view.state, self._unit_monitor
-        own = (view.is_current, view.are_units_read, view.specs, monitor.aliases, monitor.templates)
+        view, state, local = self._view, self._view.state, self._unit_monitor.annotations
+        own = (view.is_current, view.are_units_read, view.specs, local.aliases, local.templates)
         # This is cheap after most events, because tuple comparison checks the items' identity first.
         before, self._inputs = self._inputs, (*own, state.files.names, view.row_changes, len(state.nodes))
         if before != self._inputs:
@@ -110,10 +110,10 @@ class UnitNames:
         return {name for name in found if nodes[name].state is NodeState.ONLINE}
 
     async def _report(self) -> bool:
-        view, templates = self._view, self._unit_monitor.templates[:REPORTED_NAMES_MAX]
+        view, templates = self._view, self._unit_monitor.annotations.templates[:REPORTED_NAMES_MAX]
         aliases = [
             Alias(name=name, unit=unit)
-            for name, unit in self._unit_monitor.aliases.items()
+            for name, unit in self._unit_monitor.annotations.aliases.items()
             if unit in view.specs or unit in templates
         ][:REPORTED_NAMES_MAX]
         report = ReportNames(node=view.me, aliases=tuple(aliases), templates=tuple(templates))
@@ -124,7 +124,7 @@ class UnitNames:
     async def _add_rows(self, named: Iterable[UnitName]) -> bool:
         """Add rows for the instances that this node's annotations name, but only other nodes have."""
         remote = {name for report in self._reports() for name in report.templates}
-        remote.difference_update(self._unit_monitor.templates)
+        remote.difference_update(self._unit_monitor.annotations.templates)
         return await self._propose_rows([unit for unit in named if template_of(unit) in remote])
 
     async def _propose_rows(self, units: Sequence[UnitName]) -> bool:
