@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from synod.api.replies import NodeInfo, TicketInfo, UnitInfo
-from synod.cli.main import GROUPS
+from synod.cli.main import VERBS
 from tests.api import examples
 from tests.cli.scripted_agent import ScriptedAgent, final
 from tests.paths import ROOT
@@ -61,7 +61,7 @@ def complete(tmp_path: Path, root: Path) -> Complete:
 
 
 def test_every_verb_is_offered(complete: Complete) -> None:
-    assert sorted(complete("synodctl ")) == sorted(name for _, names in GROUPS for name in names)
+    assert sorted(complete("synodctl ")) == sorted(VERBS)
     lists = ["list-nodes", "list-units", "list-tickets", "list-dependencies"]
     lists += ["list-tokens", "list-sites", "list-locks"]
     assert complete("synodctl list-") == lists

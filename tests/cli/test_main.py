@@ -26,7 +26,7 @@ from synod.api.replies import (
     UnitInfo,
 )
 from synod.base.exits import ExitStatus
-from synod.cli.main import GROUPS, LATER, run
+from synod.cli.main import SECTIONS, VERBS, run
 from synod.cli.main import synodctl as verbs
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
@@ -373,11 +373,10 @@ def test_help_names_every_verb_and_imports_none(synodctl: Synodctl) -> None:
     out = synodctl("--help").out
     with click.Context(verbs) as context:
         names = verbs.list_commands(context)
-        assert set(names) == {*verbs.commands, *LATER}
         for name in names:
-            assert verbs.get_command(context, name) is not None
+            assert getattr(verbs.get_command(context, name), "name", None) == name
             assert f"\n  {name} " in out
-    assert len(names) == len([name for _, group in GROUPS for name in group]) == len(set(names))
+    assert len(names) == sum(map(len, SECTIONS.values()))
     assert "Usage: synodctl start" in synodctl("start", "-h").out
 
 
@@ -395,7 +394,7 @@ def test_a_change_says_that_it_is_done(agent: ScriptedAgent, synodctl: Synodctl,
 
 def test_the_line_in_help_is_the_verbs_own() -> None:
     with click.Context(verbs) as context:
-        for name, (_, line) in LATER.items():
+        for name, (_, line) in VERBS.items():
             command = verbs.get_command(context, name)
             assert command is not None
             assert command.get_short_help_str(limit=200) == line
@@ -475,7 +474,7 @@ def test_colours_on_a_terminal_only(agent: ScriptedAgent) -> None:
 
 def test_what_list_units_imports() -> None:
     """Start-up time is imports: none of these may come with a verb that only asks the agent."""
-    code = "import sys, synod.cli.main; print(*sys.modules)"
+    code = "import sys, synod.cli.main, synod.cli.verbs.unit, synod.cli.verbs.cluster; print(*sys.modules)"
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     done = subprocess.run(
         (sys.executable, "-c", code), capture_output=True, text=True, timeout=20, check=True, env=environment

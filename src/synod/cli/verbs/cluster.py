@@ -402,26 +402,6 @@ def list_nodes(session: Session) -> None:
         print_nodes(session.output, data)
 
 
-COMMANDS = (
-    init,
-    token,
-    join,
-    remove,
-    fence,
-    confirm_off,
-    list_nodes,
-    drain,
-    undrain,
-    set_role,
-    set_attribute,
-    get_attribute,
-    check_attribute,
-    pause,
-    resume,
-    poweroff,
-)
-
-
 def print_nodes(output: Output, rows: list[NodeInfo], noun: str = "node") -> None:
     """Print the rows of list-nodes; without their number if ``noun`` is empty."""
     columns: dict[str, list[object]] = {

@@ -304,9 +304,6 @@ def span(usec: int | None) -> str:
     return "never" if usec is None else format_span(Usec(usec))
 
 
-COMMANDS = (list_units, show, is_active, list_bounds, start, stop, restart, reload, move, adopt)
-
-
 @contextlib.contextmanager
 def local_fallback(output: Output, print_rows: Callable[[Output, Rows], None]) -> Iterator[None]:
     """If the agent does not answer in this block, print this node's own units and re-raise the error.
