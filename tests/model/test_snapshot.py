@@ -358,6 +358,14 @@ def test_new_fields_of_a_row_go_last() -> None:
     )
 
 
+def test_new_fields_of_the_state_go_last() -> None:
+    assert " ".join(field.name for field in fields(ClusterState)).startswith(
+        "rows nodes alarms specs edges cluster cluster_id applied revision rotation tokens successor "
+        "tickets is_paused properties level poweroff files pause_index mesh mesh_index applications sites "
+        "recorded_facts last_number"
+    )
+
+
 def test_a_big_state_is_prepared_some_rows_at_a_time() -> None:
     state, imager = founded(), SnapshotEncoder()
     assert not imager.prepare(state, 2)

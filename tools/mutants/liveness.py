@@ -21,6 +21,7 @@ from synod.engine.jobs.stop import StopRequests
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.engine.units.outages import Outages
+from synod.model import desired_states
 from synod.model.commands import Desired, SetDesired
 from synod.model.providers import Providers
 from synod.model.rows import Row
@@ -51,12 +52,12 @@ def starts_no_unmanaged_follower(patch: Patch) -> None:
 
 @breaks("start")
 def starts_no_provider(patch: Patch) -> None:
-    def request(self: ClusterState, command: SetDesired, index: Index) -> Change:
-        row = self.rows[command.unit]
+    def request(state: ClusterState, command: SetDesired, index: Index) -> Change:
+        row = state.rows[command.unit]
         row.desired, row.revision = command.desired, index
         return Change(units=(command.unit,))
 
-    patch.setattr(ClusterState, "_set_desired", request)
+    patch.setattr(desired_states, "set_desired", request)
 
 
 @breaks("takeover")

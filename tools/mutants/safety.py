@@ -35,7 +35,7 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.gates import StartLocks
 from synod.log.protocol.effects import Persist
 from synod.log.raft.replication import Replication
-from synod.model import data, grants
+from synod.model import data, desired_states, grants
 from synod.model.commands import NodeState, Plan, Proof, SetDesired
 from synod.model.instances import Instances
 from synod.model.locks import LockTable
@@ -74,14 +74,14 @@ def takes_any_expiry_for_a_proof(patch: Patch) -> None:
 
 @breaks("2.1")
 def forgets_that_a_grant_exists(patch: Patch) -> None:
-    apply = ClusterState._plan
+    apply = desired_states.apply_plan
 
-    def plan(self: ClusterState, command: Plan, index: int) -> Change:
+    def plan(state: ClusterState, command: Plan, index: int) -> Change:
         for revoke in command.revokes:
-            self.rows[revoke.unit].grants.pop(revoke.instance, None)
-        return apply(self, command, index)
+            state.rows[revoke.unit].grants.pop(revoke.instance, None)
+        return apply(state, command, index)
 
-    patch.setattr(ClusterState, "_plan", plan)
+    patch.setattr(desired_states, "apply_plan", plan)
 
 
 @breaks("2.1")
@@ -321,21 +321,21 @@ def judges_before_it_knows(patch: Patch) -> None:
 
 @breaks("6.2")
 def forgets_the_revision_of_a_request(patch: Patch) -> None:
-    apply = ClusterState._set_desired
+    apply = desired_states.set_desired
 
-    def request(self: ClusterState, command: SetDesired, index: int) -> Change:
-        revision = self.rows[command.unit].revision if command.revision is not None else None
-        return apply(self, replace(command, revision=revision), index)
+    def request(state: ClusterState, command: SetDesired, index: int) -> Change:
+        revision = state.rows[command.unit].revision if command.revision is not None else None
+        return apply(state, replace(command, revision=revision), index)
 
-    patch.setattr(ClusterState, "_set_desired", request)
+    patch.setattr(desired_states, "set_desired", request)
 
 
 @breaks("6.3")
 def boots_over_what_was_said(patch: Patch) -> None:
-    apply = ClusterState._set_desired
+    apply = desired_states.set_desired
 
-    def request(self: ClusterState, command: SetDesired, index: int) -> Change:
-        return apply(self, replace(command, only_if_absent=False), index)
+    def request(state: ClusterState, command: SetDesired, index: int) -> Change:
+        return apply(state, replace(command, only_if_absent=False), index)
 
     say = BootRequests.reconcile
 
@@ -348,7 +348,7 @@ def boots_over_what_was_said(patch: Patch) -> None:
         for unit, desired in kept.items():
             rows[unit].desired = desired
 
-    patch.setattr(ClusterState, "_set_desired", request)
+    patch.setattr(desired_states, "set_desired", request)
     patch.setattr(BootRequests, "reconcile", request_as_booted)
 
 

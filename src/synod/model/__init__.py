@@ -5,7 +5,8 @@ The log and the state; start reading here:
 
 - commands, encoding: the entries of the log, and their bytes.
 - rows: the data of each unit and of each node.
-- state: applies an entry.
+- state_tables: the data of the whole state, and the queries about it.
+- state: applies an entry; node_life_cycle and desired_states have its rules for nodes and for units.
 - snapshot: the bytes of the state.
 - levels: which commands and fields every member can apply.
 - generation: the state after a recovery, and the commands that restore a backup.

@@ -3,7 +3,8 @@
 
 The format is MessagePack of the fields of every row, in their order. As with commands, new fields go last
 and have a default, a field of a later feature level is not written while it has its default, and an unknown
-field is an error. So versions that have applied the same entries write the same bytes.
+field is an error. So versions that have applied the same entries write the same bytes. The records are
+read by their type hints, so a new field or record needs no change here.
 
 The codec of commands is not used, because it inspects each value. It would take a quarter of a second for
 5,000 units, and a snapshot is made between two heartbeats.
@@ -15,9 +16,10 @@ and edges are sorted, so that a later command has the same effect on a state and
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import fields
+from dataclasses import fields, is_dataclass
+from enum import Enum
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
 
 import msgpack
 
@@ -27,102 +29,30 @@ from synod.base.node_map import NodeMap, NodeSet, from_bitmap, to_bitmap
 from synod.model import prerelease
 from synod.model.adoption import adopted_digest
 from synod.model.applications import Applications, decode_applications
-from synod.model.attributes import Condition, Operator, Preference
-from synod.model.commands import (
-    AddToken,
-    Alarm,
-    AlarmKind,
-    Command,
-    Desired,
-    Fenced,
-    NodeState,
-    OneshotResult,
-    PowerOff,
-    RemoveNode,
-    RequestedRole,
-    SetNode,
-    StopReason,
-)
-from synod.model.data_reports import Data
-from synod.model.disks import Disk
-from synod.model.files.aliases import Alias, ReportNames
-from synod.model.files.store import FileStore, NodeFiles, ReportFiles
-from synod.model.job_notes import JobNote
-from synod.model.placement import Affinity, Share, Spread, Use
-from synod.model.rows import PRERELEASE_LEVEL, FailCount, Failure, Grant, NodeRow, Row
+from synod.model.commands import Alarm, Command, Fenced, PowerOff, RemoveNode, SetNode
+from synod.model.rows import PRERELEASE_LEVEL, NodeRow, Row
 from synod.model.sites.attributes import spread_attributes
 from synod.model.sites.table import SiteTable, decode_site_table
-from synod.model.spec import AFFINITY_FIELDS, Reaction, UnitSpec
+from synod.model.spec import UnitSpec
 from synod.model.spec_index import SpecIndex
 from synod.model.state import Change, ClusterState
-from synod.model.tickets import Ticket
-from synod.model.timers import NextRun
 
 FORMAT: Final = 1
 """The version of the format. Raise it for any change that an older program would misread."""
 
-_FACTS: Final = (
-    "cluster",
-    "cluster_id",
-    "applied",
-    "revision",
-    "rotation",
-    "tokens",
-    "successor",
-    "tickets",
-    "is_paused",
-    "properties",
-    "level",
-    "poweroff",
-    "files",
-    "pause_index",
-    "mesh",
-    "mesh_index",
-    "applications",
-    "sites",
-    "recorded_facts",
-    "last_number",
-)
-"""The fields of the state other than its rows, nodes and alarms."""
+_APART: Final[dict[type, tuple[str, ...]]] = {
+    ClusterState: ("rows", "nodes", "alarms", "specs", "edges"),
+    NodeRow: ("cluster_attributes",),
+}
+"""The fields that are derived, or written apart from their record."""
 
-_FIELDS: Final[dict[type, tuple[str, ...]]] = {
-    record: tuple(field.name for field in fields(record) if field.name != "cluster_attributes")
-    for record in (
-        AddToken,
-        Alarm,
-        Affinity,
-        Condition,
-        Data,
-        Disk,
-        OneshotResult,
-        Failure,
-        FileStore,
-        NodeFiles,
-        ReportFiles,
-        ReportNames,
-        Alias,
-        Grant,
-        JobNote,
-        NextRun,
-        NodeRow,
-        Preference,
-        Row,
-        FailCount,
-        Share,
-        Spread,
-        Ticket,
-        UnitSpec,
-        Use,
-    )
-}
-_VALUES: Final[dict[type, Callable[[Any], Any]]] = {
-    record: values_getter(record, names) for record, names in _FIELDS.items()
-}
-_VALUES[Applications] = Applications.encode
-_VALUES[SiteTable] = SiteTable.encode
-_FACT_VALUES: Final = values_getter(ClusterState, _FACTS)
-_OBSERVED: Final = _FIELDS[Row].index("observed")
+_Convert = Callable[[Any], Any]
 _Record = TypeVar("_Record")
+_OWN_FORMATS: Final[dict[type, tuple[_Convert, _Convert]]] = {
+    Applications: (Applications.encode, decode_applications),
+    SiteTable: (SiteTable.encode, decode_site_table),
+}
+"""The writers and readers of the records that are not a list of their fields."""
 
 
 def encode_state(state: ClusterState) -> bytes:
@@ -154,7 +84,7 @@ class SnapshotEncoder:
     def encode(self, state: ClusterState) -> bytes:
         """Encode the state, using the cached rows."""
         self.prepare(state, len(state.rows))
-        facts = _FACT_VALUES(state)
+        facts = _writer(ClusterState)(state)
         head = _pack((FORMAT, len(state.rows), facts, tuple(state.nodes.values()), state.alarms))
         return b"".join((head, *(self._rows[unit] for unit in state.rows)))
 
@@ -180,15 +110,6 @@ def decode_state(data: bytes, known: SpecIndex | None = None) -> ClusterState:
         raise MalformedError(f"it is not a valid cluster state: {error}") from error
 
 
-def _pack(item: object) -> bytes:
-    data: bytes = _PACKER.pack(item)
-    return data
-
-
-_PACKER: Final = msgpack.Packer(default=lambda record: _VALUES[type(record)](record))
-"""Reused, because a fresh one allocates a buffer of a megabyte."""
-
-
 def _row_out(row: Row, specs: SpecIndex, bitmap: Callable[[NodeSet], bytes]) -> tuple[object, ...]:
     """Return a row's values, preceded by its (digest, spec) pairs. The values refer to specs by position."""
     texts = sorted(row.reports.groups)
@@ -199,40 +120,30 @@ def _row_out(row: Row, specs: SpecIndex, bitmap: Callable[[NodeSet], bytes]) -> 
         adopted = len(known)
         known.append(("", row.spec))  # no node reports it any more
     reports = [(place, bitmap(row.reports.groups[text])) for place, text in enumerate(texts)]
-    values = list(_VALUES[Row](row))
-    values[_OBSERVED] = sorted([(active, bitmap(nodes)) for active, nodes in row.observed.groups.items()])
+    values = list(_values(row))
+    observed = [(active, bitmap(nodes)) for active, nodes in row.observed.groups.items()]
+    values[_names(Row).index("observed")] = sorted(observed)
     unit, _, _, *others = values
     return (known, unit, adopted, reports, *others)
 
 
 def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     facts, nodes, alarms = head
-    named = _named(_FACTS, facts)
-    named["tickets"] = {name: _make(Ticket, ticket) for name, ticket in named.get("tickets", {}).items()}
-    is_prerelease = prerelease.has_written(facts)
-    named["tokens"] = {
-        name: prerelease.token_in(name, token) if is_prerelease else _token_in(token)
-        for name, token in named.get("tokens", {}).items()
-    }
-    named["files"] = _files_in(named.get("files", ()))
-    named["mesh"] = tuple(named.get("mesh", ()))
-    recorded = named.get("recorded_facts", ())
-    if isinstance(recorded, str) or not all(isinstance(name, str) for name in recorded):
-        raise MalformedError("the recorded facts are no list of names")
-    named["recorded_facts"] = tuple(recorded)
-    if "applications" in named:
-        named["applications"] = decode_applications(named["applications"])
-    if "sites" in named:
-        named["sites"] = decode_site_table(named["sites"])
-    state = ClusterState(**named)
-    state.nodes = {node.name: node for node in map(_node_in, nodes)}
+    named, is_prerelease = _named(ClusterState, facts), prerelease.has_written(facts)
+    for listed in named.get("mesh", ()), named.get("recorded_facts", ()):
+        if not (isinstance(listed, tuple) and all(isinstance(name, str) for name in listed)):
+            raise MalformedError("the mesh or the recorded facts are no list of names")
+    old_tokens = named.pop("tokens") if is_prerelease else {}
+    state = _build(ClusterState, named)
+    state.tokens |= {name: prerelease.token_in(name, token) for name, token in old_tokens.items()}
+    state.nodes = {node.name: node for node in (_read(NodeRow, values) for values in nodes)}
     for node in state.nodes.values() if is_prerelease else ():
         node.level = PRERELEASE_LEVEL
     spread_attributes(state.sites.name, state.tickets, state.nodes)
-    state.alarms = [(index, _alarm_in(alarm)) for index, alarm in alarms]
+    state.alarms = [(index, _read(Alarm, alarm)) for index, alarm in alarms]
     node_set = cache(lambda bitmap: frozenset(from_bitmap(state.nodes, bitmap)))
     for reported, *values in rows:
-        specs = [(text, known.get(text) or _spec_in(spec)) for text, spec in reported]
+        specs = [(text, known.get(text) or _read(UnitSpec, spec)) for text, spec in reported]
         row = _row_in(values, specs, node_set)
         state.rows[row.unit] = row
         state.specs.by_digest.update((text, spec) for text, spec in specs if text)
@@ -242,74 +153,6 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
     return state
 
 
-def _named(names: tuple[str, ...], values: Any) -> dict[str, Any]:
-    """Map the names of a record's fields to their values. The last values may be missing."""
-    if len(values) > len(names):
-        raise MalformedError(f"unknown field after '{names[-1]}'")
-    return dict(zip(names, values, strict=False))
-
-
-def _make(record: type[_Record], values: Any, **others: object) -> _Record:
-    """Build a record. Missing fields get their defaults."""
-    return record(**{**_named(_FIELDS[record], values), **others})
-
-
-def _files_in(values: Any) -> FileStore:
-    named = _named(_FIELDS[FileStore], values)
-    nodes = named.get("nodes", {})
-    known = {name: _make(NodeFiles, one, report=_make(ReportFiles, one[1])) for name, one in nodes.items()}
-    names = {
-        node: _make(ReportNames, one, aliases=tuple(_make(Alias, alias) for alias in one[1]))
-        for node, one in named.get("names", {}).items()
-    }
-    return _make(FileStore, values, nodes=known, names=names)
-
-
-def _alarm_in(values: Any) -> Alarm:
-    return _make(Alarm, values, kind=AlarmKind(_named(_FIELDS[Alarm], values).get("kind", AlarmKind.EVENT)))
-
-
-def _token_in(values: Any) -> AddToken:
-    return _make(AddToken, values, role=RequestedRole(_named(_FIELDS[AddToken], values)["role"]))
-
-
-def _node_in(values: Any) -> NodeRow:
-    named = dict(zip(_FIELDS[NodeRow], values, strict=False))
-    assigned = named.get("assigned_role")
-    return _make(
-        NodeRow,
-        values,
-        role=RequestedRole(named["role"]),
-        state=NodeState(named["state"]),
-        assigned_role=None if assigned is None else RequestedRole(assigned),
-    )
-
-
-def _spec_in(values: Any) -> UnitSpec:
-    named = _named(_FIELDS[UnitSpec], values)
-    named["where"] = _conditions_in(named["where"])
-    named["shares"] = tuple(
-        _make(Share, share, where=_conditions_in(share[2])) for share in named.get("shares", ())
-    )
-    named["prefer"] = tuple(map(_preference_in, named["prefer"]))
-    named["uses"] = tuple(_make(Use, use) for use in named.get("uses", ()))
-    named["spread"] = tuple(_make(Spread, spread) for spread in named.get("spread", ()))
-    named["when_failed"] = Reaction(named.get("when_failed", Reaction.RECOVER))
-    for field in AFFINITY_FIELDS:
-        named[field] = tuple(_make(Affinity, one) for one in named.get(field, ()))
-    return UnitSpec(**named)
-
-
-def _preference_in(values: Any) -> Preference:
-    named = _named(_FIELDS[Preference], values)
-    operator, provided = named.get("operator", Operator.EQUAL), named.get("provided", ())
-    return _make(Preference, values, operator=Operator(operator), provided=_conditions_in(provided))
-
-
-def _conditions_in(values: Any) -> tuple[Condition, ...]:
-    return tuple(_make(Condition, condition, operator=Operator(condition[1])) for condition in values)
-
-
 def _map_in(values: Any, text: Callable[[Any], str], node_set: Callable[[bytes], NodeSet]) -> NodeMap:
     if isinstance(values, dict):  # an item for each node, as in tests/golden/model/format-1.state
         return NodeMap({NodeName(node): text(value) for node, value in values.items()})
@@ -317,26 +160,84 @@ def _map_in(values: Any, text: Callable[[Any], str], node_set: Callable[[bytes],
 
 
 def _row_in(values: Any, specs: list[tuple[str, UnitSpec]], node_set: Callable[[bytes], NodeSet]) -> Row:
-    named = _named(_FIELDS[Row], values)
-    adopted, desired, failure = named["spec"], named["desired"], named["failure"]
-    named["spec"] = specs[adopted][1] if adopted is not None else None
+    named = _named(Row, values)
+    adopted = named.pop("spec")
     named["reports"] = _map_in(named["reports"], lambda place: specs[place][0], node_set)
     named["observed"] = _map_in(named.get("observed", ()), str, node_set)
-    named["desired"] = Desired(desired) if desired is not None else None
-    named["failure"] = (
-        _make(Failure, failure, ending=StopReason(failure[1])) if failure is not None else None
-    )
-    named["grants"] = {instance: _make(Grant, grant) for instance, grant in named["grants"].items()}
-    named["fail_counts"] = {
-        node: _make(FailCount, fail_count) for node, fail_count in named["fail_counts"].items()
-    }
-    named["oneshot_results"] = {
-        node: _make(OneshotResult, oneshot_result)
-        for node, oneshot_result in named.get("oneshot_results", {}).items()
-    }
-    named["disks"] = {node: _make(Disk, disk) for node, disk in named.get("disks", {}).items()}
-    named["data"] = {node: _make(Data, one) for node, one in named.get("data", {}).items()}
-    named["job_notes"] = {node: _make(JobNote, note) for node, note in named.get("job_notes", {}).items()}
-    if named.get("next_run") is not None:
-        named["next_run"] = _make(NextRun, named["next_run"])
-    return Row(**named)
+    return _build(Row, named, spec=specs[adopted][1] if adopted is not None else None)
+
+
+# Records
+
+
+@cache
+def _names(record: type) -> tuple[str, ...]:
+    """Return the fields that are written, in their order."""
+    return tuple(field.name for field in fields(record) if field.name not in _APART.get(record, ()))
+
+
+@cache
+def _writer(record: type) -> _Convert:
+    return _OWN_FORMATS[record][0] if record in _OWN_FORMATS else values_getter(record, _names(record))
+
+
+def _values(record: object) -> Any:
+    kind: type = type(record)
+    return _writer(kind)(record)
+
+
+def _pack(item: object) -> bytes:
+    data: bytes = _PACKER.pack(item)
+    return data
+
+
+_PACKER: Final = msgpack.Packer(default=_values)
+"""Reused, because a fresh one allocates a buffer of a megabyte."""
+
+
+def _named(record: type, values: Any) -> dict[str, Any]:
+    """Map the names of a record's fields to their values. The last values may be missing."""
+    names = _names(record)
+    if len(values) > len(names):
+        raise MalformedError(f"unknown field after '{names[-1]}'")
+    return dict(zip(names, values, strict=False))
+
+
+def _read(record: type[_Record], values: Any) -> _Record:
+    return _build(record, _named(record, values))
+
+
+def _build(record: type[_Record], named: dict[str, Any], **ready: object) -> _Record:
+    """Build a record from unpacked values, and from ``ready`` ones. Missing fields get their defaults."""
+    kind: type = record  # mypy takes only this for hashable
+    for name, read in _field_readers(kind):
+        if name in named:
+            named[name] = read(named[name])
+    return record(**named, **ready)
+
+
+@cache
+def _field_readers(record: type) -> list[tuple[str, _Convert]]:
+    hints = get_type_hints(record)
+    return [(name, read) for name in _names(record) if (read := _reader(hints[name])) is not None]
+
+
+def _reader(hint: Any) -> _Convert | None:
+    """Return the function that builds a value of a type; None if the unpacked value needs no change."""
+    if hint in _OWN_FORMATS:
+        return _OWN_FORMATS[hint][1]
+    if isinstance(hint, type) and issubclass(hint, Enum):
+        return hint
+    if isinstance(hint, type) and is_dataclass(hint):
+        return lambda values: _read(hint, values)
+    origin, parts = get_origin(hint), get_args(hint)
+    readers = [read for read in map(_reader, parts) if read is not None]
+    if not readers:
+        return None
+    (read_part,) = readers
+    if origin in (dict, Mapping) and _reader(parts[0]) is None:
+        return lambda values: {key: read_part(value) for key, value in values.items()}
+    if origin is tuple and parts[-1] is Ellipsis:
+        return lambda values: tuple(map(read_part, values))
+    assert hint == parts[0] | None, f"a snapshot cannot hold {hint}"
+    return lambda value: None if value is None else read_part(value)
