@@ -23,6 +23,7 @@ from synod.engine.units.instance_recovery import InstanceRecovery
 from synod.engine.units.outages import Outages
 from synod.model import desired_states
 from synod.model.commands import Desired, SetDesired
+from synod.model.obstacles import Obstacle, Rule
 from synod.model.providers import Providers
 from synod.model.rows import Row
 from synod.model.state import Change, ClusterState
@@ -31,7 +32,9 @@ from synod.planner.units.plan import _Draft
 
 @breaks("start")
 def refuses_every_node(patch: Patch) -> None:
-    patch.setattr("synod.planner.units.constraints._unfit", lambda node: "the node is refused")
+    refused = [Obstacle(Rule.OFFLINE, "the node is refused")]
+    for name in "obstacles", "exclusions":
+        patch.setattr(f"synod.planner.units.constraints.{name}", lambda unit, node: refused)
 
 
 @breaks("stop")

@@ -21,6 +21,7 @@ Units:
 - transaction: the desired states that follow from the dependencies.
 - providers: the providers that a takeover starts.
 - addresses: the start and the stop of an address that a unit gains or loses.
+- obstacles: the rules that keep a unit off a node.
 - grants: grants, the targets of moves, and start locks.
 - anchors: the entry that frees grants from the lease.
 - unit_recovery, failures: whether and where a failed unit starts again; ``synodctl reset-failed``.

@@ -29,8 +29,7 @@ OWNER_LEVEL: Final = 2
 def owner_of(rows: Mapping[UnitName, Row], edges: Edges, address: Row) -> Row | None:
     """Return the unit that an address follows and that pulls it in, by the adopted annotations."""
     users = edges.named_by.get(address.unit, ())
-    followed = address.spec.colocate_with if address.spec is not None else ()
-    return next((rows[name] for name in followed if name in users), None)
+    return next((rows[name] for name in address.followed if name in users), None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,9 @@ from synod.model.commands import (
     RequestedRole,
     SpecReport,
 )
-from synod.model.rows import NodeRow, Row, barred, boot_of
+from synod.model.obstacles import ANNOTATION
+from synod.model.rows import NodeRow, Row, boot_of, may_run
+from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, note_lacks
 from synod.model.unit_state import DOWN_STATES
@@ -78,6 +80,16 @@ def take_adopted(row: Row, node: NodeName, text: str) -> None:
     row.missed_by.pop(node, None)
 
 
+def exceeded_limit(spec: UnitSpec | None, count: int) -> int:
+    """Return Instances= if this number of instances would be a surplus; else 0."""
+    return spec.instances if spec and spec.instances is not None and count > spec.instances else 0
+
+
+def copies_of(row: Row) -> list[NodeName]:
+    """List the nodes whose instances count towards Instances=, sorted."""
+    return sorted({*row.found, *(grant.node for grant in row.counted)})
+
+
 def is_full(row: Row) -> bool:
     """Whether an exclusive unit has no room for a further instance: it has enough, or must not run."""
     if row.spec is None or row.spec.instances is None:
@@ -93,7 +105,7 @@ def is_missed(row: Row, node: NodeRow) -> bool:
     """
     if node.name not in row.missed_by or not row.reports or row.spec is None:
         return False
-    return row.spec.is_exclusive and not barred(row.spec, node)
+    return row.spec.is_exclusive and may_run(row, node, ANNOTATION)
 
 
 def adopted_digest(row: Row, specs: SpecIndex) -> str:
@@ -247,7 +259,7 @@ def surplus(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
     most = limit(row, nodes, specs)
     if row.spec is None or not row.spec.is_exclusive or most is None or _is_unwanted(row):
         return ""
-    copies = sorted(dict.fromkeys([*row.found, *(grant.node for grant in row.counted)]))
+    copies = copies_of(row)
     where = f"{row.unit} runs on {', '.join(copies)}"
     if row.found and len(copies) > most:
         what = f"surplus: {where}, Instances={most}: nothing is started or stopped until this is resolved"
@@ -269,8 +281,8 @@ def end_surplus(row: Row, node: NodeName) -> bool:
 
     It is chance which of them has got the grant, so an administrator may stop any and keep the others.
     """
-    grant, most = row.grant_on(node), row.spec.instances if row.spec is not None else None
-    if grant is None or most is None or not row.found or len(row.counted) + len(row.found) <= most:
+    grant = row.grant_on(node)
+    if grant is None or not row.found or not exceeded_limit(row.spec, len(row.counted) + len(row.found)):
         return False
     row.grants[grant.instance] = dataclasses.replace(grant, is_revoked=True)
     return True

@@ -81,7 +81,7 @@ def whereabouts(row: Row) -> str:
 def release_hint(row: Row) -> str:
     """Say how an administrator lets a bound unit run on another node."""
     hint = "if that data is disposable or replicated, set StayWithData=no"
-    if row.spec is None or row.spec.instances != 1:
+    if not row.is_single:
         return hint
     return f"{hint}; if you have copied it to NODE, run: synodctl move --force {row.unit} NODE"
 

@@ -16,7 +16,8 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Change, Desired, NodeState
 from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.rows import NodeRow, Row
+from synod.model.rows import allowed_nodes as allowed_nodes
 from synod.model.unit_state import UP_STATES, is_mount
 
 Rows = Mapping[UnitName, Row]
@@ -139,7 +140,7 @@ def wrong_file_system(row: Row, node: NodeName, found: Mapping[UnitName, str]) -
 
 def _is_single(row: Row) -> bool:
     """Whether this is a mount with one instance. Otherwise nodes may share the device, or have their own."""
-    return row.spec is not None and row.spec.instances == 1 and is_mount(row.unit)
+    return row.is_single and is_mount(row.unit)
 
 
 def _foreign_uses(row: Row, nodes: Nodes, node: NodeName) -> Iterator[str]:
@@ -162,12 +163,6 @@ def _foreign_uses(row: Row, nodes: Nodes, node: NodeName) -> Iterator[str]:
             if other.state is not NodeState.ONLINE:
                 hint = f"bring {name} back, or if it is powered off, run: synodctl confirm-off {name} --yes"
             yield f"its device {disk.path} is in use on {name} ({user}); {hint}"
-
-
-def allowed_nodes(row: Row, nodes: Nodes) -> list[NodeName]:
-    """List the members that have the unit and that its annotation allows."""
-    names = (name for name in row.reports if name in nodes and nodes[name].is_worker)
-    return sorted(name for name in names if row.spec is not None and not barred(row.spec, nodes[name]))
 
 
 def _present(row: Row, nodes: Nodes) -> dict[NodeName, Disk]:

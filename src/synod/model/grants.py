@@ -33,7 +33,8 @@ from synod.model.commands import (
     StartLock,
     StopReason,
 )
-from synod.model.rows import Grant, NodeRow, Row, barred
+from synod.model.obstacles import AVAILABLE
+from synod.model.rows import Grant, NodeRow, Row, may_run
 from synod.model.shared_storage import may_write_late
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.transaction import PROVIDERS_LEVEL, Transaction
@@ -65,7 +66,7 @@ def record_move(rows: Mapping[UnitName, Row], command: MoveUnit, index: int) -> 
 
 def _follows(row: Row, group: Mapping[UnitName, Row]) -> bool:
     """Whether this unit will follow another unit of the group. A completed oneshot is not followed."""
-    named = [group[name] for name in row.spec.colocate_with if name in group] if row.spec else []
+    named = [group[name] for name in row.followed if name in group]
     return any(
         not other.is_done and all(node in other.homes.values() for node in row.staying_on) for other in named
     )
@@ -285,10 +286,10 @@ def _count_oneshot_results(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
     A single completed instance is enough, like a single instance that is up. A single skipped instance is
     not, because a condition may serve to select the nodes on which a service runs.
     """
-    spec, done = row.spec, [node for node in row.oneshot_results if row.is_done_on(node)]
+    done = [node for node in row.oneshot_results if row.is_done_on(node)]
     row.done_for = None
-    if spec is not None and not spec.is_exclusive and row.is_wanted and done:
-        due = (one for one in row.offered_by if nodes[one].may_be_granted and not barred(spec, nodes[one]))
+    if row.is_per_node and row.is_wanted and done:
+        due = (one for one in row.reports if may_run(row, nodes[one], AVAILABLE))
         if any(not row.oneshot_results[node].was_skipped for node in done) or all(map(row.is_done_on, due)):
             row.done_for = row.revision
 

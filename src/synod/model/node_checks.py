@@ -13,7 +13,8 @@ from collections.abc import Container, Iterable, Mapping
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
 from synod.model.job_notes import JobNote
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.obstacles import ANNOTATION, AVAILABLE, NODE, Rule
+from synod.model.rows import NodeRow, Row, may_run
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges
 from synod.model.unit_state import UP_STATES
@@ -45,12 +46,11 @@ def tied_to(rows: Mapping[UnitName, Row], edges: Edges, units: Iterable[UnitName
     """
     found = {unit: rows[unit] for unit in units}
     for row in (queue := list(found.values())):
-        heads = row.spec.colocate_with if row.spec is not None else ()
-        for name in (*heads, *edges.followed_by.get(row.unit, ())):
+        for name in (*row.followed, *edges.followed_by.get(row.unit, ())):
             other = rows.get(name)
             if other is None or other.spec is None or name in found:
                 continue
-            if name in heads or other.spec.has_influence:
+            if name in row.followed or other.spec.has_influence:
                 found[name] = other
                 queue += [other] if other.spec.is_placed else []
     return list(found.values())
@@ -73,7 +73,7 @@ def pending_checks(rows: Mapping[UnitName, Row], edges: Edges, node: NodeRow) ->
 
 def _will_report(check: Row, node: NodeRow) -> bool:
     name = node.name
-    if check.spec is None or name not in check.offered_by or barred(check.spec, node):
+    if not may_run(check, node, AVAILABLE - NODE):
         return False
     if check.observed.get(name) in UP_STATES:
         return not check.job_notes.get(name, JobNote()).check_error
@@ -84,13 +84,12 @@ def _will_report(check: Row, node: NodeRow) -> bool:
 def is_undecided(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName, node: NodeRow) -> bool:
     """Whether only the first result of a check is missing before a unit's group may run on a node."""
     pending = pending_checks(rows, edges, node)
-    specs = _wanted_specs(rows, edges, unit) if pending else []
-    return any(barred(one, node) for one in specs) and not any(barred(one, node, pending) for one in specs)
+    group = tied_to(rows, edges, [unit]) if pending else []
+    return not _allows(node, group) and _allows(node, group, pending)
 
 
-def _wanted_specs(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName) -> list[UnitSpec]:
-    """List the annotations of the wanted units of ``tied_to()``."""
-    return [row.spec for row in tied_to(rows, edges, [unit]) if row.spec is not None and row.is_wanted]
+def _allows(node: NodeRow, group: list[Row], ignored: Container[str] = ()) -> bool:
+    return all(may_run(row, node, ANNOTATION, ignored) for row in group if row.spec and row.is_wanted)
 
 
 def awaited_result(
@@ -99,10 +98,8 @@ def awaited_result(
     """Return the node for whose first result a unit stays on a drained node, if no other node may run it."""
     if not edges.checked_by or not row.is_due:
         return None
-    others = [node for node in nodes if node.may_be_granted and row.grant_on(node.name) is None]
-    others = [node for node in others if node.name in row.offered_by]
+    scope = AVAILABLE - {Rule.WHERE}
+    others = [node for node in nodes if may_run(row, node, scope) and row.grant_on(node.name) is None]
     undecided = [node.name for node in others if is_undecided(rows, edges, row.unit, node)]
-    if not undecided:
-        return None
-    specs = _wanted_specs(rows, edges, row.unit)
-    return min(undecided) if all(any(barred(one, node) for one in specs) for node in others) else None
+    group = tied_to(rows, edges, [row.unit]) if undecided else []
+    return None if any(_allows(node, group) for node in others) else min(undecided, default=None)

@@ -25,6 +25,7 @@ from synod.model.attributes import (
 )
 from synod.model.commands import Change, NodeState
 from synod.model.copies import Copies
+from synod.model.obstacles import ANNOTATION, INSTALLED, NODE
 from synod.model.ocf import (
     INSTANCES_MAX,
     Instance,
@@ -36,7 +37,7 @@ from synod.model.ocf import (
     SetOcfAttribute,
     members_of,
 )
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.rows import NodeRow, Row, allowed_nodes, may_run
 
 
 def score_attribute(resource: str) -> str:
@@ -152,8 +153,7 @@ class ResourceRules:
         return [
             name
             for name in others
-            if self._nodes[name].may_be_granted
-            and not barred(spec, self._nodes[name])
+            if may_run(self._row, self._nodes[name], NODE | ANNOTATION)
             and (self._row.is_per_node or self._row.grant_on(name) is not None)
         ]
 
@@ -171,7 +171,7 @@ class ResourceRules:
         spec = self._row.spec
         if spec is None:
             return 1
-        return spec.instances or max(1, sum(not barred(spec, self._nodes[one]) for one in self._row.reports))
+        return spec.instances or max(1, len(allowed_nodes(self._row, self._nodes, ANNOTATION)))
 
     def _next_for(self, instance: Instance) -> tuple[int, Notification | None]:
         """A pre notification is void once its operation has ended. Post notifications wait for a start."""
@@ -190,7 +190,7 @@ class ResourceRules:
     # Reports
 
     def _report_problem(self, command: ReportInstance, sender: NodeRow) -> str:
-        resource, spec, notification = self.resource, self._row.spec, command.report.notification
+        resource, notification = self.resource, command.report.notification
         if notification is not None and not _is_valid(notification, command.node):
             return "the notification names an invalid node"
         known = resource.instance(command.node)
@@ -199,7 +199,7 @@ class ResourceRules:
                 return "a later report has been committed"
             if known.report.role is not Role.STOPPED:
                 return ""
-        if spec is None or command.node not in self._row.reports or barred(spec, sender):
+        if not may_run(self._row, sender, INSTALLED):
             return f"'{command.node}' may not run '{self._row.unit:.80}'"
         if sum(one.report.role is not Role.STOPPED for one in resource.instances) >= INSTANCES_MAX:
             return f"a resource with roles or notifications has at most {INSTANCES_MAX} instances"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The rows of the replicated state: one per unit, one per node."""
+"""The rows of the replicated state, one per unit and one per node, and whether a unit may run on a node."""
 
 import re
 from collections.abc import Container, Mapping
@@ -20,6 +20,7 @@ from synod.model.attributes import (
     ROLE,
     TICKET_PREFIX,
     UNCONFIRMED,
+    Condition,
     assignment_problem,
 )
 from synod.model.commands import (
@@ -39,6 +40,7 @@ from synod.model.commands import (
 from synod.model.data_reports import Data
 from synod.model.disks import Disk
 from synod.model.job_notes import JobNote
+from synod.model.obstacles import ALLOWED, ANNOTATION, Obstacle, Rule
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.timers import NextRun
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, MOVING_STATES, UP_STATES
@@ -264,6 +266,16 @@ class Row:
     def offered_by(self) -> list[NodeName]:
         """The nodes that have the annotated unit without an error in its files."""
         return [node for node in self.reports if node not in self.errors]
+
+    @property
+    def is_single(self) -> bool:
+        """Whether the adopted annotation has Instances=1."""
+        return self.spec is not None and self.spec.instances == 1
+
+    @property
+    def followed(self) -> tuple[UnitName, ...]:
+        """The units in the adopted ColocateWith=."""
+        return self.spec.colocate_with if self.spec is not None else ()
 
     def hosts(self) -> list[NodeName]:
         """List the nodes that may run the unit: all that have a per-node unit, else the grant holders."""
@@ -776,39 +788,77 @@ def boot_of(incarnation: str) -> str:
 
 def file_errors(row: Row, nodes: Mapping[NodeName, NodeRow]) -> dict[NodeName, str]:
     """Return ``row.errors`` in order, without the nodes that may not run the unit anyway."""
-    errors = sorted(row.errors.items())
-    return {name: text for name, text in errors if row.spec is None or not barred(row.spec, nodes[name])}
+    meant = (name for name in row.errors if row.spec is None or may_run(row, nodes[name], ANNOTATION))
+    return {name: row.errors[name] for name in sorted(meant)}
 
 
 def is_stopped_by_hand(row: Row, nodes: Mapping[NodeName, NodeRow]) -> bool:
     """Whether an administrator has stopped each instance of a per-node unit since its start request."""
-    spec = row.spec
-    if spec is None or not (row.is_per_node and row.is_wanted and row.job_notes):
+    if not (row.is_per_node and row.is_wanted and row.job_notes):
         return False
-    members = [nodes[name] for name in row.reports if nodes[name].state is not NodeState.LEFT]
-    notes = [row.job_notes.get(node.name, JobNote()) for node in members if not barred(spec, node)]
+    notes = [row.job_notes.get(name, JobNote()) for name in allowed_nodes(row, nodes)]
     return bool(notes) and all(note.stopped_revision == row.revision for note in notes)
 
 
-def barred(spec: UnitSpec, node: NodeRow, ignored: Container[str] = ()) -> str:
-    """Return the annotation key or role that excludes a node for a unit, if any.
+def allowed_nodes(
+    row: Row, nodes: Mapping[NodeName, NodeRow], scope: Container[Rule] = ALLOWED
+) -> list[NodeName]:
+    """List the nodes that have a unit and no obstacle within a scope, sorted."""
+    return [name for name in row.reports if name in nodes and may_run(row, nodes[name], scope)]
 
-    Conditions on the ``ignored`` attributes do not count.
-    """
+
+def may_run(row: Row, node: NodeRow, scope: Container[Rule], ignored: Container[str] = ()) -> bool:
+    """Whether an adopted unit has no obstacle within a scope, except for terms on ``ignored`` attributes."""
+    for one in obstacles(row, node):
+        if one.rule in scope and (one.term is None or one.term.attribute not in ignored):
+            return False
+    return row.spec is not None
+
+
+def barred(spec: UnitSpec, node: NodeRow) -> str:
+    """Return the text of the first obstacle within the scope ANNOTATION, or ""."""
+    return next((one.text for one in exclusions(spec, node) if one.rule in ANNOTATION), "")
+
+
+def obstacles(row: Row, node: NodeRow) -> list[Obstacle]:
+    """List what keeps a unit off a node, wherever other units are."""
+    found = exclusions(row.spec, node) if row.spec is not None else []
+    if node.name not in row.reports:
+        text = "the unit is missing on the node, or has no [X-Synod] section there"
+        found.append(Obstacle(Rule.MISSING, text))
+    elif node.name in row.errors:
+        found.append(Obstacle(Rule.FILE_ERROR, row.errors[node.name]))
+    return found
+
+
+def exclusions(spec: UnitSpec, node: NodeRow) -> list[Obstacle]:
+    """List the obstacles of the scopes NODE and ANNOTATION, which are equal for equal annotations."""
+    found = []
+    if node.state is not NodeState.ONLINE:
+        rule = Rule.LEFT if node.state is NodeState.LEFT else Rule.OFFLINE
+        found.append(Obstacle(rule, f"the node is {node.state_text}"))
+    elif node.is_unresponsive:
+        found.append(Obstacle(Rule.UNRESPONSIVE, "the node's PID 1 does not answer"))
+    if node.is_drained:
+        found.append(Obstacle(Rule.DRAINED, "the node is drained"))
     if node.role is RequestedRole.WITNESS:
-        return "a witness runs no units"
+        found.append(Obstacle(Rule.WITNESS, "a witness runs no units"))
     if spec.nodes and node.name not in spec.nodes:
-        return f"not in Nodes={' '.join(spec.nodes)}"
+        found.append(Obstacle(Rule.NODES, f"not in Nodes={' '.join(spec.nodes)}"))
     if node.name in spec.avoid_nodes:
-        return "AvoidNodes= names it"
-    for condition in spec.where:
-        found = node.attribute(condition.attribute)
-        if not condition.holds(found) and condition.attribute not in ignored:
-            copy = COPY_PREFIX + condition.attribute.removeprefix(READY_PREFIX)
-            if condition.attribute.startswith(READY_PREFIX) and node.attribute(copy) not in (None, CURRENT):
-                return f"its copy may lack acknowledged writes ({copy}={node.attribute(copy)})"
-            if condition.attribute.startswith(READY_PREFIX) and found == UNCONFIRMED:
-                return "its copy may lack writes, and waits for its peer or the handlers of synod-drbd(8)"
-            known = "has no such attribute" if found is None else f"has {condition.attribute}={found}"
-            return f"Where={condition}, and the node {known}"
-    return ""
+        found.append(Obstacle(Rule.AVOID_NODES, "AvoidNodes= names it"))
+    for one in spec.where:
+        if not one.holds(node.attribute(one.attribute)):
+            found += [Obstacle(Rule.WHERE, _unmet(one, node), one)]
+    return found
+
+
+def _unmet(condition: Condition, node: NodeRow) -> str:
+    found = node.attribute(condition.attribute)
+    copy = COPY_PREFIX + condition.attribute.removeprefix(READY_PREFIX)
+    if condition.attribute.startswith(READY_PREFIX) and node.attribute(copy) not in (None, CURRENT):
+        return f"its copy may lack acknowledged writes ({copy}={node.attribute(copy)})"
+    if condition.attribute.startswith(READY_PREFIX) and found == UNCONFIRMED:
+        return "its copy may lack writes, and waits for its peer or the handlers of synod-drbd(8)"
+    known = "has no such attribute" if found is None else f"has {condition.attribute}={found}"
+    return f"Where={condition}, and the node {known}"

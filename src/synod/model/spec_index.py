@@ -8,7 +8,7 @@ so large reports are split. A start request may be committed between two pieces,
 before the units that its start must take into account.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -19,6 +19,18 @@ from synod.model.spec_keys import Trait
 PIECE_UNITS: Final = 100
 """The number of units in a piece of a report. Units that must be reported with them may exceed it."""
 _ONE_WAY: Final = tuple(keys_of(Trait.ONE_WAY).values())
+
+
+def closure(
+    units: Iterable[UnitName], follow: Callable[[UnitName], Iterable[UnitName]]
+) -> dict[UnitName, None]:
+    """List these units and all that ``follow`` leads to, breadth first."""
+    found = dict.fromkeys(units)
+    for name in (queue := list(found)):
+        more = dict.fromkeys(one for one in follow(name) if one not in found)
+        found |= more
+        queue += more
+    return found
 
 
 @dataclass(slots=True)

@@ -33,11 +33,11 @@ from synod.model.commands import (
     ForgetFailures,
     NodeState,
     Release,
-    RequestedRole,
     Retry,
     StopReason,
 )
-from synod.model.rows import PRERELEASE_LEVEL, FailCount, Failure, Grant, NodeRow, Row, barred
+from synod.model.obstacles import ALLOWED
+from synod.model.rows import PRERELEASE_LEVEL, FailCount, Failure, Grant, NodeRow, Row, may_run
 from synod.model.spec import FAILURE_EXPIRE_DEFAULT, Reaction
 from synod.model.spec_index import SpecIndex
 
@@ -258,16 +258,9 @@ def pause(rows: Mapping[UnitName, Row], *, is_paused: bool, index: int) -> tuple
 
 def eligible_nodes(row: Row, nodes: Mapping[NodeName, NodeRow], specs: SpecIndex) -> list[NodeName]:
     """List the nodes that may run a unit now or later, including nodes that are not online."""
-    spec = row.spec
+    spec, with_data = row.spec, data.confined_to(row)
     if spec is None:
         return []
-    with_data = data.confined_to(row)
-    return [
-        name
-        for name in (sorted(set(spec.nodes)) or row.reports if with_data is None else sorted(with_data))
-        if name in row.reports
-        and specs.is_same(row.reports[name], spec)
-        and nodes[name].state is not NodeState.LEFT
-        and nodes[name].role is not RequestedRole.WITNESS
-        and not barred(spec, nodes[name])
-    ]
+    names = sorted(set(spec.nodes)) or row.reports if with_data is None else sorted(with_data)
+    same = (name for name in names if specs.is_same(row.reports.get(name, ""), spec))
+    return [name for name in same if may_run(row, nodes[name], ALLOWED)]

@@ -9,10 +9,11 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.node_map import NodeMap
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
 from synod.model.commands import Desired, NodeState, RequestedRole, StopReason
+from synod.model.obstacles import Rule
 from synod.model.rows import FailCount, Failure, NodeRow, Row
 from synod.model.spec import UnitSpec, digest
 from synod.model.state import ClusterState
-from synod.planner.units.constraints import obstacles, refusal, stands_in_the_way
+from synod.planner.units.constraints import all_obstacles, reasons, refusal, stands_in_the_way
 
 A, B = NodeName("a"), NodeName("b")
 DB, WEB = UnitName("db.service"), UnitName("web.service")
@@ -134,7 +135,7 @@ def test_who_makes_room(mine: int, theirs: int, is_yielding: bool) -> None:
         (UnitSpec(unit=DB, priority=mine), UnitSpec(unit=WEB, priority=theirs, separate_from=(DB,))),
     ):
         found = state(*specs)
-        (reason,) = obstacles(found, found.rows[DB], found.nodes[A], {WEB: (A,)})
+        (reason,) = reasons(found, found.rows[DB], found.nodes[A], {WEB: (A,)})
         assert reason.yielding == (WEB if is_yielding else None)
         assert (say(found, web="a") == "") is is_yielding
 
@@ -142,11 +143,19 @@ def test_who_makes_room(mine: int, theirs: int, is_yielding: bool) -> None:
 def test_every_obstacle_is_told() -> None:
     found = state(UnitSpec(unit=DB, avoid_nodes=(A,), colocate_with=(WEB,)))
     found.nodes[A].is_drained = True
-    assert [reason.text for reason in obstacles(found, found.rows[DB], found.nodes[A], {})] == [
+    assert [reason.text for reason in reasons(found, found.rows[DB], found.nodes[A], {})] == [
         "the node is drained",
         "AvoidNodes= names it",
         "ColocateWith=web.service, which is not placed there",
     ]
+
+
+def test_of_the_node_and_of_the_annotation_one_obstacle_each_is_told() -> None:
+    found = state(UnitSpec(unit=DB, nodes=(B,), avoid_nodes=(A,)))
+    asked = found, found.rows[DB], node(A, state=NodeState.LOST, is_drained=True), {}
+    rules = [Rule.OFFLINE, Rule.DRAINED, Rule.NODES, Rule.AVOID_NODES]
+    assert [one.rule for one in all_obstacles(*asked)] == rules
+    assert [one.text for one in reasons(*asked)] == ["the node is lost", "not in Nodes=b"]
 
 
 def test_a_unit_that_nobody_has() -> None:

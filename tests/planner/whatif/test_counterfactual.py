@@ -9,16 +9,16 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import NodeState, RequestedRole
+from synod.model.commands import NodeState, ReportManager, ReportSpecs, RequestedRole, SpecReport
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
-from synod.planner.units.constraints import obstacles
+from synod.planner.units.constraints import refusal
 from synod.planner.whatif import counterfactual as subject
 from synod.planner.whatif.blockers import current_placement, everywhere, on_node
 from synod.planner.whatif.counterfactual import Answer, attempt, counterfactual, find_stuck
 from synod.planner.whatif.dry_run import DryRun
 from synod.planner.whatif.suggestions import Suggestion
-from tests.planner.clusters import clusters, spec_of
+from tests.planner.clusters import clusters, some, spec_of
 from tests.planner.scripts import Stage, annotate
 
 DB, WEB = UnitName("db.service"), UnitName("web.service")
@@ -108,6 +108,26 @@ def test_one_thing_is_in_the_way(events: tuple[str, ...], db: str, otherwise: st
     found = ask(stage(*events, db=db, nodes="b"), DB)
     assert found is not None
     assert found[1] == [otherwise]
+
+
+@pytest.mark.parametrize("db", ["", "Instances=all", "AllowOverlap=yes"])
+def test_a_file_error_and_a_hung_pid_1_are_in_the_way(db: str) -> None:
+    made, node = stage(db=db, nodes="b"), NodeName("b")
+    report = SpecReport(unit=DB, spec=spec_of(made.state, DB), error="an error")
+    made.add(ReportSpecs(node=node, reports=(report,)))
+    made.add(ReportManager(node=node, is_unresponsive=True, lacks_bus=False))
+    made.happen(["start", DB])
+    otherwise = ["PID 1 of b answered", "the error in the files of db.service on b were corrected"]
+    assert ask(made, DB) == ("b", otherwise, ["", ""])
+
+
+def test_an_edit_of_the_annotation_corrects_no_file_error() -> None:
+    made = stage("start db.service", db="AvoidNodes=b", nodes="b")
+    report = SpecReport(unit=DB, spec=spec_of(made.state, DB), error="an error")
+    made.add(ReportSpecs(node=NodeName("b"), reports=(report,)))
+    found = ask(made, DB)
+    assert found is not None
+    assert len(found[1]) == 2
 
 
 def test_a_drain_is_not_in_the_way_of_what_is_left_alone() -> None:
@@ -250,11 +270,15 @@ def test_nothing_smaller_or_cheaper_does_it(state: ClusterState, data: st.DataOb
 
 
 @settings(max_examples=300)
-@given(clusters())
-def test_blockers_are_the_obstacles_that_the_planner_sees(state: ClusterState) -> None:
+@given(clusters(), st.data())
+def test_blockers_are_the_obstacles_that_the_planner_sees(state: ClusterState, data: st.DataObject) -> None:
+    for node in state.nodes.values():
+        node.is_unresponsive = data.draw(some)
+    for row in state.rows.values():
+        row.errors = {name: "an error" for name in row.reports if data.draw(some)}
     for unit, row in state.rows.items():
         placed = current_placement(state, unit)
         for name, node in state.nodes.items():
             if row.grant_on(name) is None and node.state is not NodeState.LEFT:
-                firm = [one for one in obstacles(state, row, node, placed) if one.yielding is None]
+                firm = refusal(state, row, node, placed)
                 assert bool(firm) is bool(list(on_node(state, unit, name))), (unit, name, firm)

@@ -7,6 +7,7 @@ import pytest
 
 from mutants.liveness import (
     fences_no_lost_node,
+    refuses_every_node,
     starts_no_provider,
     starts_stopped_providers,
     takes_a_clean_exit_for_the_end,
@@ -22,7 +23,6 @@ from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.transaction import Transaction
-from synod.planner.units import constraints
 from tests.scenarios.helpers import DB, SEC, WEB, behave, cluster, spec, synodctl, where, with_devices
 
 pytestmark = pytest.mark.usefixtures("no_traces")
@@ -64,7 +64,7 @@ def test_a_command_without_an_answer_decides_nothing() -> None:
 
 
 def test_a_planner_that_refuses_every_node_is_caught(monkeypatch: Patch) -> None:
-    monkeypatch.setattr(constraints, "_unfit", lambda _: "planted defect")
+    refuses_every_node(monkeypatch)
     with pytest.raises(ViolationError, match=r"L1 down: db\.service"):
         converge(started(), rest_usec=SEC)
 

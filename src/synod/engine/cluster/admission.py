@@ -15,6 +15,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import Admit
+from synod.model.adoption import copies_of, exceeded_limit
 from synod.model.commands import Command, Join, RequestedRole
 from synod.model.state import ClusterState
 
@@ -105,11 +106,10 @@ def _surplus(state: ClusterState, request: Admit) -> str:
     if RequestedRole.WITNESS in (request.role, token and token.role):
         return ""
     for row in filter(None, map(state.rows.get, request.running)):
-        nodes = sorted({*row.found, *(grant.node for grant in row.counted)})
         if row.is_masked:
             found[row.unit] = "which is masked in the cluster"
-        elif row.spec is not None and row.spec.instances is not None and len(nodes) >= row.spec.instances:
-            found[row.unit] = f"which has Instances={row.spec.instances} and runs on {', '.join(nodes)}"
+        elif most := exceeded_limit(row.spec, len(nodes := copies_of(row)) + 1):
+            found[row.unit] = f"which has Instances={most} and runs on {', '.join(nodes)}"
     if not found:
         return ""
     return (

@@ -6,7 +6,6 @@ changing anything, so that any node can explain why the unit has no grant.
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -15,9 +14,10 @@ from synod.engine.context.view import NodeView
 from synod.model.attributes import inhibit_max_usec
 from synod.model.commands import NodeState
 from synod.model.node_checks import needs_check
-from synod.model.rows import Row, barred
+from synod.model.obstacles import ANNOTATION, NODE, Rule
+from synod.model.rows import Row, may_run
 from synod.model.spec import UnitSpec
-from synod.planner.units.constraints import obstacles, refusal, required_partners
+from synod.planner.units import constraints
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import plan
 from synod.planner.units.score import Table
@@ -40,9 +40,9 @@ class Eligibility:
         state, spec = self._view.state, self._view.spec(unit)
         if spec is not None and spec.needs_room:
             return self._cluster_refusals(unit)
-        placed = self.placed_around(unit)
+        placed = constraints.placed_around(state, self._view.row(unit))
         return {
-            name: refusal(state, self._view.row(unit), node, placed)
+            name: constraints.refusal(state, self._view.row(unit), node, placed)
             for name, node in sorted(state.nodes.items())
             if node.state is not NodeState.LEFT
         }
@@ -53,7 +53,7 @@ class Eligibility:
         if self._cached_at != state.applied:
             self._cached_at, self._cached_refusals = state.applied, {}
         if unit not in self._cached_refusals:
-            placer = Placer(state, self._placed(list(state.rows.items())))
+            placer = Placer(state, constraints.placement(state.rows.values()))
             self._cached_refusals[unit] = placer.refusals(self._view.row(unit))
         return self._cached_refusals[unit]
 
@@ -63,7 +63,7 @@ class Eligibility:
         if row.spec is None or not row.spec.needs_room:
             return ""
         if self._placer is None or self._placer[0] != state.applied:
-            self._placer = state.applied, Placer(state, self._placed(list(state.rows.items())))
+            self._placer = state.applied, Placer(state, constraints.placement(state.rows.values()))
         return self._placer[1].shortage(row, node)
 
     def awaits_group(self, row: Row) -> bool:
@@ -71,7 +71,7 @@ class Eligibility:
         state = self._view.state
         if row.spec is None or not row.spec.colocate_with or not row.fail_counts:
             return False
-        partners = map(self._view.row, required_partners(state, row.spec))
+        partners = map(self._view.row, constraints.required_partners(state, row.spec))
         is_leaving = any(grant.is_revoked for other in partners for grant in other.grants.values())
         return is_leaving or plan(state, [row.unit]) is not None
 
@@ -80,13 +80,9 @@ class Eligibility:
         state, spec = self._view.state, row.spec
         if spec is None or not ((spec.colocate_with and spec.needs_score) or needs_check(spec, state.edges)):
             return False
-        placed = self.placed_around(row.unit)
-        return any(
-            barred(spec, node)
-            and not barred(replace(spec, where=()), node)
-            and len(list(obstacles(state, row, node, placed))) == 1
-            for node in state.nodes.values()
-        )
+        placed = constraints.placed_around(state, row)
+        found = (constraints.all_obstacles(state, row, node, placed) for node in state.nodes.values())
+        return any({one.rule for one in obstacles} == {Rule.WHERE} for obstacles in found)
 
     def inhibition(self, unit: UnitName) -> str:
         """Return a clause that begins with "waits" if inhibitors delay a unit's takeover, or ""."""
@@ -98,7 +94,7 @@ class Eligibility:
 
     def scores(self, unit: UnitName) -> Table:
         """Return the unit's score on each node, computed as if the unit had no grants."""
-        placed = self._placed(list(self._view.state.rows.items())) | {unit: ()}
+        placed = constraints.placement(self._view.state.rows.values()) | {unit: ()}
         return Placer(self._view.state, placed).weigh(self._view.row(unit))
 
     def may_start_elsewhere(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
@@ -107,26 +103,12 @@ class Eligibility:
         A floating unit is down on most nodes, so only its failures count.
         """
         if spec.is_floating:
-            return not holders and self.may_run_on(
-                (name for name in row.offered_by if name not in row.fail_counts), spec
-            )
-        remaining = [name for name in row.offered_by if name not in holders and not row.has_ended_on(name)]
+            remaining = [name for name in row.offered_by if not holders and name not in row.fail_counts]
+        else:
+            remaining = [name for name in row.offered_by if not (name in holders or row.has_ended_on(name))]
         return self.may_run_on(remaining, spec)
 
     def may_run_on(self, names: Iterable[NodeName], spec: UnitSpec) -> bool:
         """Whether any of these nodes accepts grants and is allowed by the unit's annotation."""
-        nodes = map(self._view.state.nodes.__getitem__, names)
-        return any(node.may_be_granted and not barred(spec, node) for node in nodes)
-
-    def _placed(self, rows: list[tuple[UnitName, Row]]) -> dict[UnitName, tuple[NodeName, ...]]:
-        return {name: tuple(grant.node for grant in row.grants.values()) for name, row in rows}
-
-    def placed_around(self, unit: UnitName) -> dict[UnitName, tuple[NodeName, ...]]:
-        """Return the nodes of the units that affect a unit's placement: itself, colocated and separated."""
-        rows = self._view.state.rows
-        spec = self._view.row(unit).spec
-        if spec is None:
-            return {}
-        separated = self._view.state.edges.separated_from.get(unit, {})
-        named = dict.fromkeys((unit, *spec.colocate_with, *spec.separate_from, *separated))
-        return self._placed([(name, rows[name]) for name in named if name in rows])
+        row, nodes, scope = self._view.row(spec.unit), self._view.state.nodes, NODE | ANNOTATION
+        return any(may_run(row, nodes[name], scope) for name in names)

@@ -26,7 +26,8 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.model.adoption import UNHEARD
 from synod.model.alarms import ALARMS_MAX
 from synod.model.commands import Desired, NodeState
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.obstacles import ANNOTATION
+from synod.model.rows import NodeRow, Row, may_run
 from synod.model.tickets import is_replaced_by
 from synod.model.transaction import is_reached_by_stop
 from synod.model.unit_state import DOWN_JOBS, MOVING_STATES, UP_STATES
@@ -89,7 +90,7 @@ def may_run_instance(view: NodeView, row: Row, node: NodeRow) -> bool:
     holds for a node that has shut down, which starts nothing.
     """
     is_off = node.state is NodeState.LEAVING and not view.is_reachable(node.name)
-    if not is_off and (node.state is not NodeState.LOST or row.spec is None or not barred(row.spec, node)):
+    if not is_off and (node.state is not NodeState.LOST or not row.spec or may_run(row, node, ANNOTATION)):
         return node.state not in (NodeState.LEFT, NodeState.FENCED)
     return row.observed.get(node.name, UNHEARD) != UNHEARD and not row.has_ended_on(node.name)
 

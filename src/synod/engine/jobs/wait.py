@@ -26,7 +26,8 @@ from synod.model.adoption import UNHEARD
 from synod.model.alarms import START_AGAIN
 from synod.model.commands import AlarmKind, Desired, NodeState
 from synod.model.grants import is_stranded
-from synod.model.rows import Row, barred
+from synod.model.obstacles import ANNOTATION, AVAILABLE
+from synod.model.rows import Row, allowed_nodes, may_run
 from synod.model.unit_recovery import skips
 
 REPORT_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -80,15 +81,15 @@ class StopWait:
 
     def _remaining_nodes(self, row: Row) -> list[NodeName]:
         """List the nodes on which an instance without a grant may run."""
-        spec, nodes = row.spec, self._view.state.nodes
-        if spec is None or spec.is_exclusive:
+        nodes = self._view.state.nodes
+        if not row.is_per_node:
             return sorted(row.found)
         # A node may be lost before it has reported a start.
         states = {name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST} | dict(
             row.observed
         )
         alive = (name for name in sorted(states) if not row.has_ended_on(name))
-        return [name for name in alive if states[name] != UNHEARD or not barred(spec, nodes[name])]
+        return [name for name in alive if states[name] != UNHEARD or may_run(row, nodes[name], ANNOTATION)]
 
     def _running_dependent(self, unit: UnitName) -> UnitName | None:
         """Return a dependent that is being stopped with the unit and still runs."""
@@ -151,11 +152,7 @@ class StartWait:
         if row.spec is None or row.spec.is_placed:
             return []
         holders, nodes = self._readiness.holders(row.unit), self._view.state.nodes
-        return [
-            name
-            for name in sorted(row.offered_by)
-            if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
-        ]
+        return [name for name in allowed_nodes(row, nodes, AVAILABLE) if name not in holders]
 
     def is_over(self, request: PendingRequest) -> bool:
         """Whether no further instance will come up.

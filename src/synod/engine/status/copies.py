@@ -2,15 +2,17 @@
 """The warnings about copies of data that cannot take over (model/facts.py, model/copies.py)."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.ocf import Mark
 from synod.model.attributes import STALE
 from synod.model.commands import Desired
 from synod.model.copies import Copies
-from synod.model.rows import Row, barred
+from synod.model.obstacles import ALLOWED, Rule
+from synod.model.rows import Row, allowed_nodes
 from synod.model.state import ClusterState
+
+_CANDIDATE = ALLOWED - {Rule.WHERE}
 
 
 def copy_warnings(state: ClusterState) -> list[str]:
@@ -19,21 +21,13 @@ def copy_warnings(state: ClusterState) -> list[str]:
     for name in sorted(state.applications.resources):
         copies, row = state.resource(name).copies, state.rows.get(UnitName(f"synod-ocf@{name}.service"))
         if copies.is_tracked and row is not None and row.desired is not Desired.STOPPED:
-            texts += _of_device(copies, row, _candidates(state, row))
+            texts += _of_device(copies, row, allowed_nodes(row, state.nodes, _CANDIDATE))
     return texts
-
-
-def _candidates(state: ClusterState, row: Row) -> list[NodeName]:
-    """List the nodes that have a unit, and that only Where= could exclude."""
-    if row.spec is None:
-        return []
-    spec, nodes = replace(row.spec, where=()), map(state.nodes.__getitem__, sorted(row.reports))
-    return [node.name for node in nodes if node.is_worker and not barred(spec, node)]
 
 
 def _stale(state: ClusterState, row: Row) -> Iterator[str]:
     conditions = [one for one in row.spec.where if not one.holds(STALE)] if row.spec is not None else []
-    for node in _candidates(state, row) if conditions else ():
+    for node in allowed_nodes(row, state.nodes, _CANDIDATE) if conditions else ():
         for name in dict.fromkeys(one.attribute for one in conditions):
             if state.nodes[node].attribute(name) == STALE:
                 yield f"the data on '{node}' is stale ({name}={STALE}), so it cannot take over '{row.unit}'"

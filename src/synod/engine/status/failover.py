@@ -6,6 +6,7 @@ planner's rules for a node. It checks the units that a unit names, and leaves th
 warnings, so that a long chain costs linear time. It checks the capacity for each unit, not for their sum.
 """
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
@@ -14,11 +15,12 @@ from synod.engine.node import Node
 from synod.model import data
 from synod.model.commands import Desired, NodeState
 from synod.model.node_checks import pending_checks
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.obstacles import ANNOTATION, Rule
+from synod.model.rows import NodeRow, Row, may_run
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.units import floating
-from synod.planner.units.constraints import refusal, stands_in_the_way
+from synod.planner.units.constraints import colocated, placed_around, refusal, stands_in_the_way
 
 _NODES_SHOWN = 3
 """The number of nodes whose reasons are quoted. ``synodctl why`` has all."""
@@ -43,26 +45,15 @@ def failover_obstacle(node: Node, row: Row) -> str:
 def _floating_obstacle(state: ClusterState, row: Row, spec: UnitSpec) -> str:
     """Return failover_obstacle() for a floating unit, which needs no proof."""
     homes, units = row.running_on, [one.unit for one in _group(state, row) if one.is_floating]
-    refusals = []
-    for name, other in state.nodes.items():
-        if other.is_worker and name not in homes:
-            if not (text := floating.refusal(state, units, name)):
-                return ""
-            refusals.append(f"{name}: {text}")
-    if len(homes) != 1 or not _is_meant_to_move(state, row, replace(spec, instances=1, is_floating=False)):
-        return ""
-    return f"it could not fail over from {homes[0]}: {_without_node(refusals)}"
+    others = (name for name, other in state.nodes.items() if other.is_worker and name not in homes)
+    text = _without_node((name, floating.refusal(state, units, name)) for name in others)
+    is_meant = text and len(homes) == 1 and _is_meant_to_move(state, row, spec)
+    return f"it could not fail over from {homes[0]}: {text}" if is_meant else ""
 
 
 def _group(state: ClusterState, row: Row) -> list[Row]:
     """List a unit and the units that it is colocated with, transitively."""
-    found, names = [row], {row.unit}
-    for member in found:
-        for name in member.spec.colocate_with if member.spec is not None else ():
-            if name not in names and name in state.rows:
-                names.add(name)
-                found.append(state.rows[name])
-    return found
+    return [state.rows[name] for name in colocated(state, [row.unit]) if name in state.rows]
 
 
 def _is_meant_to_move(state: ClusterState, row: Row, spec: UnitSpec) -> bool:
@@ -72,14 +63,15 @@ def _is_meant_to_move(state: ClusterState, row: Row, spec: UnitSpec) -> bool:
     Nodes= counts even if it is no member, unless it may belong to another site. So does a node that has
     yet to be checked.
     """
-    specs = [member.spec for member in _group(state, row) if member.spec is not None]
-    specs = [replace(one, where=()) if one.needs_score else one for one in specs]
+    without_where = ANNOTATION - {Rule.WHERE}
+    group = ((one, one.spec) for one in _group(state, row))
+    scopes = [(one, without_where if its.needs_score else ANNOTATION) for one, its in group if its]
     count, workers = 0 if spec.tickets else sum(name not in state.nodes for name in spec.nodes), 0
     for other in state.nodes.values():
         workers += other.is_worker
         pending = pending_checks(state.rows, state.edges, other)
-        count += other.is_worker and not any(barred(one, other, pending) for one in specs)
-        if workers > 1 and count > (spec.instances or 0):
+        count += other.is_worker and all(may_run(one, other, scope, pending) for one, scope in scopes)
+        if workers > 1 and count > (spec.instances or 1):
             return True
     return False
 
@@ -97,16 +89,18 @@ def _lack_of_node(node: Node, row: Row, home: NodeName) -> str:
         return "the cluster does not manage it"
     if data.confined_to(row) == (home,):
         return f"it stays with its data in {data.whereabouts(row)}"
-    group, refusals = [row, *map(node.view.row, row.spec.colocate_with)], list[str]()
-    for name, other in node.state.nodes.items():
-        if other.is_worker and name != home:
-            if not (text := _refusal(node, group, name)):
-                return ""
-            refusals.append(f"{name}: {text}")
-    return _without_node(refusals)
+    group = [row, *map(node.view.row, row.spec.colocate_with)]
+    others = (name for name, other in node.state.nodes.items() if other.is_worker and name != home)
+    return _without_node((name, _refusal(node, group, name)) for name in others)
 
 
-def _without_node(refusals: list[str]) -> str:
+def _without_node(others: Iterable[tuple[NodeName, str]]) -> str:
+    """Join the refusals of the other nodes; return "" as soon as a node has none."""
+    refusals = []
+    for name, text in others:
+        if not text:
+            return ""
+        refusals.append(f"{name}: {text}")
     more = "; ..." if len(refusals) > _NODES_SHOWN else ""
     return f"no other node may run it ({'; '.join(refusals[:_NODES_SHOWN])}{more})"
 
@@ -124,9 +118,7 @@ def _refusal(node: Node, group: list[Row], name: NodeName) -> str:
     state, eligibility = node.state, node.start_check.eligibility
     moving = [one for one in group[1:] if not (one.is_per_node or one.is_done or one.grant_on(name))]
     for member in (group[0], *moving):
-        placed = eligibility.placed_around(member.unit)
-        partners = member.spec.colocate_with if member.spec is not None else ()
-        placed |= dict.fromkeys(partners, (name,))
+        placed = placed_around(state, member) | dict.fromkeys(member.followed, (name,))
         target = _with_scores(state.nodes[name], member.spec)
         text = refusal(state, member, target, placed) or eligibility.lack_of_room(member, name)
         if text:

@@ -13,7 +13,8 @@ from synod.model import adoption, data, disk_rules, reservations
 from synod.model.commands import SKIPPED, AlarmKind, Desired, NodeState
 from synod.model.failures import has_failures, is_batch, is_failed
 from synod.model.node_names import unknown_nodes
-from synod.model.rows import Row, barred, file_errors, is_stopped_by_hand
+from synod.model.obstacles import ANNOTATION, NODE
+from synod.model.rows import Row, allowed_nodes, file_errors, is_stopped_by_hand
 from synod.model.tickets import lack
 from synod.model.unit_recovery import skips
 
@@ -294,13 +295,7 @@ def _missing_instances(node: Node, row: Row) -> str:
         inhibition = node.start_check.eligibility.inhibition(row.unit)
         cause = f": the takeover {inhibition}" if inhibition else ""
         return f"only {count} of {wanted} instances are placed{cause}" if 0 < count < wanted else ""
-    down = [
-        name
-        for name, state in sorted(row.observed.items())
-        if state == "inactive"
-        and name in row.reports
-        and not row.is_done_on(name)
-        and nodes[name].may_be_granted
-        and not barred(spec, nodes[name])
-    ]
+    inactive = row.observed.groups.get("inactive", ())
+    expected = allowed_nodes(row, nodes, NODE | ANNOTATION) if inactive else []
+    down = [name for name in expected if name in inactive and not row.is_done_on(name)]
     return f"it is inactive on {', '.join(down)}" if down else ""

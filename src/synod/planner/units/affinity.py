@@ -13,7 +13,7 @@ from synod.model.placement import Affinity
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.planner.units.constraints import Placed, awaited, is_heard, lasting
+from synod.planner.units.constraints import Placed, awaited, is_heard, lasting_score
 from synod.planner.units.score import Reason
 
 
@@ -63,9 +63,8 @@ class Affinities:
         if row.spec is None or not row.spec.is_exclusive or row.is_given_up_on(node):
             return False
         is_same = node in row.reports and self._state.specs.is_same(row.reports[node], row.spec)
-        bans = (one for one in lasting(row.spec, self._state.nodes[node]) if one.points == -INFINITY)
-        home = row.pin or awaited(self._state, row)
-        return is_same and home in (None, node) and next(bans, None) is None
+        is_open = lasting_score(row.spec, self._state.nodes[node]) > -INFINITY
+        return is_same and is_open and (row.pin or awaited(self._state, row)) in (None, node)
 
 
 def _is_to_be_placed(row: Row, placed: Placed) -> bool:

@@ -13,7 +13,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.state import ClusterState
 from synod.planner.core.facts import Node, Spread, Strategy
 from synod.planner.core.search import Block
-from synod.planner.units.constraints import Placed, required_partners
+from synod.planner.units.constraints import Placed, required_partners, separated_units
 from synod.planner.units.move_check import stranded
 from synod.planner.units.score_tables import ScoreTables
 
@@ -99,7 +99,7 @@ def _block(state: ClusterState, score_tables: ScoreTables, row: Row, node: str, 
         leaves=[row.unit],
         wants={use.attribute: use.amount for use in uses},
         scores={name: score for name, score in score_tables.ask(row, placed).items() if score > -INFINITY},
-        enemies=set(score_tables.separated_units(row)),
+        enemies=set(separated_units(state, row)),
         node=node,
         cost=int(any(not grant.is_revoked for grant in row.grants.values())),
     )

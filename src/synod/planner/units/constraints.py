@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The placement rules: the reasons for and against a node, and the reasons that rule out all nodes.
 
-The core adds up the scores and chooses a node. Users read the texts of the reasons, so they use the terms of
-synod-unit(5).
+This module adds the obstacles that only a placement has to those of the model (model/obstacles.py). The core
+adds up the scores and chooses a node. Users read the texts, so they use the terms of synod-unit(5).
 """
 
-from collections.abc import Callable, Iterable, Iterator, MutableMapping
+from collections.abc import Iterable, Iterator, MutableMapping
+from functools import reduce
 from itertools import chain
 from typing import Final
 
@@ -14,73 +15,106 @@ from synod.model import adoption, data, disk_rules
 from synod.model.attributes import INFINITY, format_score, is_number
 from synod.model.commands import FINISHED_NORMALLY, SKIPPED, Desired, NodeState, StopReason
 from synod.model.node_checks import is_undecided
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.obstacles import ANNOTATION, INSTALLED, NODE, Obstacle, Rule
+from synod.model.rows import FailCount, NodeRow, Row, exclusions, may_run, obstacles
 from synod.model.spec import Reaction, UnitSpec
+from synod.model.spec_index import closure
 from synod.model.state import ClusterState
 from synod.model.tickets import declining, lack
 from synod.model.transaction import masked
 from synod.model.unit_state import AUTO_RESTART, UP_STATES
+from synod.planner.core.scores import add
 from synod.planner.units.score import Reason
 
 Placed = MutableMapping[UnitName, tuple[NodeName, ...]]
 """Unit -> its nodes, including the decisions that the current plan has made so far."""
 
-DISK_SCORE: Final = INFINITY // 4
-"""The weight of what is known about a mount's device: more than any finite preference in practice."""
+HEALTH_SCORE: Final = INFINITY // 4
+"""The weight of a known fault of a device: more than any finite preference in practice."""
+DIFFERS: Final = "the node's annotation differs from the adopted one"
+
+
+def placement(rows: Iterable[Row]) -> dict[UnitName, tuple[NodeName, ...]]:
+    """Return the nodes on which these units have grants."""
+    return {row.unit: tuple(grant.node for grant in row.grants.values()) for row in rows}
+
+
+def placed_around(state: ClusterState, row: Row) -> dict[UnitName, tuple[NodeName, ...]]:
+    """Return the placement of the units that can be an obstacle to a unit, including itself."""
+    names = (row.unit, *row.followed, *separated_units(state, row))
+    return placement(filter(None, map(state.rows.get, names)))
+
+
+def separated_units(state: ClusterState, row: Row) -> tuple[UnitName, ...]:
+    """List the units that may not share a node with this unit, whichever has the SeparateFrom=."""
+    own = row.spec.separate_from if row.spec is not None else ()
+    return (*own, *state.edges.separated_from.get(row.unit, ()))
 
 
 def refusal(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> str:
     """Return why a node may not run another instance; "" if it may, or if other units would make room."""
-    return next(
-        (reason.text for reason in obstacles(state, row, node, placed) if reason.yielding is None), ""
-    )
+    return next((one.text for one in all_obstacles(state, row, node, placed) if one.rule != Rule.WEAKER), "")
 
 
-def obstacles(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Iterator[Reason]:
+def all_obstacles(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Iterator[Obstacle]:
     """Yield every reason why a node cannot run one more instance of a unit, ignoring its followers."""
-    return (reason for reason in reasons(state, row, node, placed) if reason.points == -INFINITY)
+    return (one for one in _findings(state, row, node, placed) if isinstance(one, Obstacle))
 
 
 def reasons(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Iterator[Reason]:
-    """Yield the reasons from a unit's own rules for and against another instance on a node."""
-    if row.spec is None:
-        yield Reason(-INFINITY, state.absence(row.unit))
+    """Yield the reasons for and against a node. Of its state and of the annotation, one obstacle is told."""
+    told: frozenset[Rule] = frozenset()
+    for one in _findings(state, row, node, placed):
+        if isinstance(one, Reason):
+            yield one
+        elif one.rule not in told:
+            told = NODE if one.rule in NODE else ANNOTATION
+            yield Reason(-INFINITY, one.text, one.other if one.rule is Rule.WEAKER else None)
+
+
+def lasting_score(spec: UnitSpec, node: NodeRow) -> int:
+    """Return the points that depend only on the annotation and the node, and not on any placement."""
+    if exclusions(spec, node):
+        return -INFINITY
+    points = [one.points_on(node.attribute) or 0 for one in spec.prefer]
+    return -INFINITY if -INFINITY in points else max(reduce(add, points, 0), 1 - INFINITY)
+
+
+def _findings(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Iterator[Obstacle | Reason]:
+    spec, name = row.spec, node.name
+    if spec is None:
+        yield Obstacle(Rule.MISSING, state.absence(row.unit))
         return
-    of_disk = list(_disk(state, row, node.name, placed)) if row.disks else []
-    is_last = any(reason.points < 0 for reason in of_disk)
-    for reason in chain(lasting(row.spec, node), _passing(state, row, row.spec, node.name, placed)):
-        if not is_last or reason.points < INFINITY:  # no sum could outweigh Prefer= or Stickiness=INFINITY
-            yield reason
+    yield from obstacles(row, node)
+    of_disk = list(_disk(state, row, name, placed)) if row.disks else []
+    is_last = any(isinstance(one, Obstacle) or one.points < 0 for one in of_disk)
+    for one in chain(_preferences(spec, node), _passing(state, row, spec, name, placed)):
+        # No sum could outweigh Prefer= or Stickiness=INFINITY.
+        if not is_last or isinstance(one, Obstacle) or one.points < INFINITY:
+            yield one
     yield from of_disk
 
 
-def _disk(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> Iterator[Reason]:
+def _disk(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> Iterator[Obstacle | Reason]:
     """Yield the reasons from the device of a mount. A failed file system may work after a remount."""
-    for points, text in (
-        (-INFINITY, disk_rules.obstacle(row, state.nodes, node)),
-        (-2 * DISK_SCORE, disk_rules.lack(state.rows, row, state.nodes, node)),
-        (-DISK_SCORE, disk_rules.fault(row, node)),
-    ):
-        if text:
-            yield Reason(points, text)
+    if text := disk_rules.obstacle(row, state.nodes, node):
+        yield Obstacle(Rule.DISK, text)
+    if text := disk_rules.lack(state.rows, row, state.nodes, node):
+        yield Reason(-2 * HEALTH_SCORE, text)
+    if text := disk_rules.fault(row, node):
+        yield Reason(-HEALTH_SCORE, text)
+    followers = state.edges.followed_by.get(row.unit, ())
     for other in disk_rules.sharers(state.rows, row):
-        if is_at(state, other.unit, node, placed) and other.unit not in state.edges.followed_by.get(
-            row.unit, ()
-        ):
-            yield Reason(DISK_SCORE // 2, f"{other.unit} has the same device, and is placed there")
+        if is_at(state, other.unit, node, placed) and other.unit not in followers:
+            yield Reason(HEALTH_SCORE // 2, f"{other.unit} has the same device, and is placed there")
             return
 
 
-def lasting(spec: UnitSpec, node: NodeRow) -> Iterator[Reason]:
-    """Yield the reasons that depend only on the annotation and the node, and not on any placement."""
-    for text in (_unfit(node), barred(spec, node)):
-        if text:
-            yield Reason(-INFINITY, text)
-    for preference in spec.prefer:
-        value = node.attribute(preference.attribute)
-        points = preference.points_on(node.attribute)
-        if points is not None:
-            yield Reason(points, f"Prefer={preference}{_measured(value) if preference.is_measure else ''}")
+def _preferences(spec: UnitSpec, node: NodeRow) -> Iterator[Obstacle | Reason]:
+    for one in spec.prefer:
+        if (points := one.points_on(node.attribute)) is not None:
+            text = f"Prefer={one}{_measured(node.attribute(one.attribute)) if one.is_measure else ''}"
+            yield Obstacle(Rule.PREFER, text, one) if points == -INFINITY else Reason(points, text)
 
 
 def preference_score(spec: UnitSpec, node: NodeRow) -> int:
@@ -96,18 +130,23 @@ def _measured(value: str | None) -> str:
 
 def _passing(
     state: ClusterState, row: Row, spec: UnitSpec, node: NodeName, placed: Placed
-) -> Iterator[Reason]:
-    for text in (
-        data.obstacle(row, node, placed.get(spec.unit, ())) if row.data else "",
-        _unlike(state, row, spec, node),
-        f"moved to {row.pin}" if row.pin not in (None, node) else "",
-        f"the unit waits for {row.awaited}" if awaited(state, row) not in (None, node) else "",
-        _given_up(row, spec, node),
-        "the node already has an instance" if node in placed.get(spec.unit, ()) else "",
-    ):
-        if text:
-            yield Reason(-INFINITY, text)
-    yield from _partners(state, spec, node, placed)
+) -> Iterator[Obstacle | Reason]:
+    if row.data and (text := data.obstacle(row, node, placed.get(spec.unit, ()))):
+        yield Obstacle(Rule.DATA, text)
+    if spec.tickets and node in declining(row, state.tickets):
+        text = "the unit's ticket expires, and synod-watchdog.service or the agent is stopped on the node"
+        yield Obstacle(Rule.TICKET, text)
+    if node not in row.errors and node in row.reports and not state.specs.is_same(row.reports[node], spec):
+        yield Obstacle(Rule.DIFFERS, DIFFERS)
+    if row.pin not in (None, node):
+        yield Obstacle(Rule.MOVED, f"moved to {row.pin}")
+    if awaited(state, row) not in (None, node):
+        yield Obstacle(Rule.AWAITED, f"the unit waits for {row.awaited}")
+    if row.is_given_up_on(node):
+        yield Obstacle(Rule.GIVEN_UP, _given_up(row.fail_counts[node], spec))
+    if node in placed.get(spec.unit, ()):
+        yield Obstacle(Rule.OCCUPIED, "the node already has an instance")
+    yield from _partners(state, row, spec, node, placed)
     if row.awaited == node:
         yield Reason(INFINITY, f"OnNodeShutdown=wait, the unit has waited for {node}")
     if spec.stickiness and node in row.homes.values():
@@ -127,29 +166,7 @@ def awaited(state: ClusterState, row: Row) -> NodeName | None:
     return node.name if is_away else None
 
 
-def _unfit(node: NodeRow) -> str:
-    if node.state is not NodeState.ONLINE:
-        return f"the node is {node.state_text}"
-    if node.is_unresponsive:
-        return "the node's PID 1 does not answer"
-    return "the node is drained" if node.is_drained else ""
-
-
-def _unlike(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> str:
-    if node not in row.reports:
-        return "the unit is missing on the node, or has no [X-Synod] section there"
-    if node in row.errors:
-        return row.errors[node]
-    if spec.tickets and node in declining(row, state.tickets):
-        return "the unit's ticket expires, and synod-watchdog.service or the agent is stopped on the node"
-    is_same = state.specs.is_same(row.reports[node], spec)
-    return "" if is_same else "the node's annotation differs from the adopted one"
-
-
-def _given_up(row: Row, spec: UnitSpec, node: NodeName) -> str:
-    if not row.is_given_up_on(node):
-        return ""
-    fail_count = row.fail_counts[node]
+def _given_up(fail_count: FailCount, spec: UnitSpec) -> str:
     if fail_count.reason == SKIPPED:
         return SKIPPED
     if fail_count.is_first_start:
@@ -159,33 +176,31 @@ def _given_up(row: Row, spec: UnitSpec, node: NodeName) -> str:
     return f"it failed there {times}{limit}: {fail_count.reason}"
 
 
-def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Placed) -> Iterator[Reason]:
-    for other in spec.colocate_with:
-        if is_done_for(state, other, spec.unit, node):
+def _partners(
+    state: ClusterState, row: Row, spec: UnitSpec, node: NodeName, placed: Placed
+) -> Iterator[Obstacle | Reason]:
+    for name in spec.colocate_with:
+        if is_done_for(state, name, spec.unit, node):
             continue
-        row = state.rows.get(other)
-        if not is_at(state, other, node, placed):
-            is_per_node = row is not None and row.is_per_node
-            yield Reason(
-                -INFINITY, f"ColocateWith={other}, which is not {'up' if is_per_node else 'placed'} there"
-            )
-        elif is_up_elsewhere(state, other, node, placed):
-            yield Reason(1 - INFINITY, f"ColocateWith={other}, which is up elsewhere and not yet there")
-        elif row is not None and node in row.waiting_on and node in row.fail_counts:
-            yield Reason(1 - INFINITY, f"ColocateWith={other}, which has failed there")
-    for other in sorted(
-        dict.fromkeys((*spec.separate_from, *state.edges.separated_from.get(spec.unit, ())))
-    ):
-        if node not in placed.get(other, ()):
+        other = state.rows.get(name)
+        if not is_at(state, name, node, placed):
+            how = "up" if other is not None and other.is_per_node else "placed"
+            yield Obstacle(Rule.COLOCATION, f"ColocateWith={name}, which is not {how} there", other=name)
+        elif is_up_elsewhere(state, name, node, placed):
+            yield Reason(1 - INFINITY, f"ColocateWith={name}, which is up elsewhere and not yet there")
+        elif other is not None and node in other.fail_counts and node in other.waiting_on:
+            yield Reason(1 - INFINITY, f"ColocateWith={name}, which has failed there")
+    for name in sorted(set(separated_units(state, row))):
+        if node not in placed.get(name, ()):
             continue
-        row = state.rows.get(other)
-        is_weaker = row is not None and row.spec is not None and makes_room(state, row.spec, spec)
+        other = state.rows.get(name)
+        is_weaker = other is not None and other.spec is not None and makes_room(state, other.spec, spec)
         says = (
-            f"SeparateFrom={other}, which is placed there"
-            if other in spec.separate_from
-            else f"{other} is placed there and has SeparateFrom={spec.unit}"
+            f"SeparateFrom={name}, which is placed there"
+            if name in spec.separate_from
+            else f"{name} is placed there and has SeparateFrom={spec.unit}"
         )
-        yield Reason(-INFINITY, says, yielding=other if is_weaker else None)
+        yield Obstacle(Rule.WEAKER if is_weaker else Rule.SEPARATION, says, other=name)
 
 
 def is_done_for(state: ClusterState, other: UnitName, unit: UnitName, node: NodeName) -> bool:
@@ -211,7 +226,7 @@ def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -
         grant = row.grant_on(node) if row is not None else None
         is_stopped = row is not None and row.desired is Desired.STOPPED
         return node in placed.get(unit, ()) and not (grant is not None and (grant.is_revoked or is_stopped))
-    if node not in row.reports or barred(row.spec, state.nodes[node]):
+    if node not in state.nodes or not may_run(row, state.nodes[node], INSTALLED):
         return False
     is_coming = row.is_due and not row.has_ended_on(node) and node not in row.errors
     return row.observed.get(node) in UP_STATES or is_coming or node in row.waiting_on
@@ -276,22 +291,19 @@ def required_partners(state: ClusterState, spec: UnitSpec) -> dict[UnitName, Non
     These are the units that it is colocated with, transitively, and the providers of the per-node units
     among them. A per-node unit has no grant that would keep its place until its providers are back.
     """
-    company = _closure(state, spec.colocate_with, lambda other: other.colocate_with)
-    specs = [row.spec for row in map(state.rows.get, company) if row is not None and row.spec is not None]
-    needed = dict.fromkeys(name for other in specs if not other.is_exclusive for name in other.needed)
-    return company | _closure(state, needed, lambda other: other.needed)
+
+    def needs(unit: UnitName) -> Iterable[UnitName]:
+        row = state.rows.get(unit)
+        return row.spec.needed if row is not None and row.spec is not None else ()
+
+    company = colocated(state, spec.colocate_with)
+    per_node = (name for name in company if name in state.rows and state.rows[name].is_per_node)
+    return company | closure(per_node, needs)
 
 
-def _closure(
-    state: ClusterState, units: Iterable[UnitName], follow: Callable[[UnitSpec], Iterable[UnitName]]
-) -> dict[UnitName, None]:
-    found = dict.fromkeys(units)
-    for name in (queue := list(found)):
-        row = state.rows.get(name)
-        more = [one for one in follow(row.spec) if one not in found] if row and row.spec else []
-        found |= dict.fromkeys(more)
-        queue += more
-    return found
+def colocated(state: ClusterState, units: Iterable[UnitName]) -> dict[UnitName, None]:
+    """List these units and those that they are colocated with, transitively."""
+    return closure(units, lambda name: state.rows[name].followed if name in state.rows else ())
 
 
 def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:

@@ -78,10 +78,8 @@ def _is_steady(state: ClusterState, row: Row, group: Container[UnitName], home: 
     if any(name in spec.attributes for name in pending_checks(state.rows, state.edges, state.nodes[home])):
         return False
     for named in filter(None, map(state.rows.get, spec.colocate_with)):
-        is_single = named.spec is not None and named.spec.instances == 1
-        if not (
-            named.is_done or (named.unit in group if is_single else named.observed.get(home) in UP_STATES)
-        ):
+        is_there = named.unit in group if named.is_single else named.observed.get(home) in UP_STATES
+        if not (named.is_done or is_there):
             return False
     judged = (
         *(one.unit for one in (*spec.prefer_with, *spec.prefer_apart)),

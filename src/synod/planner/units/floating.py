@@ -11,11 +11,12 @@ from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.attributes import INFINITY
 from synod.model.commands import MoveUnit, NodeState
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.obstacles import ANNOTATION
+from synod.model.rows import NodeRow, Row, may_run, obstacles
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit_state import DOWN_STATES, UP_STATES, holds_data
-from synod.planner.units.constraints import preference_score
+from synod.planner.units.constraints import DIFFERS, lasting_score, preference_score
 
 
 def groups(state: ClusterState, units: Collection[UnitName]) -> list[list[UnitName]]:
@@ -40,16 +41,11 @@ def group_of(state: ClusterState, unit: UnitName) -> list[UnitName]:
     while earlier:
         free = sorted(name for name, others in earlier.items() if others.isdisjoint(earlier))
         # Without an order, a unit comes after those that it follows. A cycle is cut anywhere.
-        first = [name for name in free if earlier.keys().isdisjoint(_followed(state, name))]
+        first = [name for name in free if earlier.keys().isdisjoint(state.rows[name].followed)]
         for name in first or free or [min(earlier)]:
             ordered.append(name)
             del earlier[name]
     return ordered
-
-
-def _followed(state: ClusterState, unit: UnitName) -> tuple[UnitName, ...]:
-    spec = state.rows[unit].spec
-    return spec.colocate_with if spec is not None else ()
 
 
 def companions(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
@@ -72,36 +68,30 @@ def participants(state: ClusterState, units: Iterable[UnitName]) -> list[NodeNam
     found: dict[NodeName, None] = {}
     for row in map(state.rows.__getitem__, units):
         for name in row.reports if row.spec is not None else ():
-            if name in found or row.spec is None or not state.nodes[name].is_worker:
+            if name in found or not state.nodes[name].is_worker:
                 continue
             is_running = row.observed.get(name, adoption.UNHEARD) not in (*DOWN_STATES, adoption.UNHEARD)
             # Without a quorum, the log may lack the result of a check.
-            if is_running or not barred(row.spec, state.nodes[name], state.edges.checked_by):
+            if is_running or may_run(row, state.nodes[name], ANNOTATION, state.edges.checked_by):
                 found[name] = None
     return list(found)
 
 
 def obstacle(state: ClusterState, row: Row, node: NodeRow) -> str:
-    """Return why the annotations keep a floating unit from starting on a node, or ""."""
-    spec, name = row.spec, node.name
-    if spec is None or name not in row.reports:
-        return "the unit is missing on the node, or has no [X-Synod] section there"
-    if not state.specs.get(row.reports[name]).is_floating:
-        return "the node's annotation differs from the adopted one"
-    if any((one.points_on(node.attribute) or 0) <= -INFINITY for one in spec.prefer):
-        return "Prefer= rules the node out"
-    return row.errors.get(name) or barred(spec, node)
+    """Return why a floating unit cannot start on a node, wherever other units are; or ""."""
+    if found := obstacles(row, node):
+        return found[0].text
+    if row.spec is None or not state.specs.get(row.reports[node.name]).is_floating:
+        return DIFFERS
+    return "Prefer= rules the node out" if lasting_score(row.spec, node) == -INFINITY else ""
 
 
 def refusal(state: ClusterState, units: Iterable[UnitName], name: NodeName) -> str:
     """Return why a node could not take these units of a group now, as far as the log shows that; or ""."""
-    node = state.nodes[name]
-    if not node.may_be_granted:
-        return "the node is drained" if node.is_drained else f"the node is {node.state_text}"
     for row in map(state.rows.__getitem__, units):
-        if text := obstacle(state, row, node):
+        if text := obstacle(state, row, state.nodes[name]):
             return text
-        for other in filter(None, map(state.rows.get, _followed(state, row.unit))):
+        for other in filter(None, map(state.rows.get, row.followed)):
             is_up = other.observed.get(name) in UP_STATES or other.is_done_on(name)
             if row.is_wanted and not (other.is_floating or is_up):
                 return f"ColocateWith={other.unit}, which is not up there"

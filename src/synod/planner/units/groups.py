@@ -10,9 +10,11 @@ from collections.abc import Iterator
 from synod.base.ids import NodeName, UnitName
 from synod.model import data, disk_rules
 from synod.model.node_checks import pending_checks
-from synod.model.rows import Row, barred
+from synod.model.obstacles import ANNOTATION
+from synod.model.rows import Row, may_run
+from synod.model.spec_index import closure
 from synod.model.state import ClusterState
-from synod.planner.units.constraints import obstacles
+from synod.planner.units.constraints import all_obstacles
 from synod.planner.units.placer import Placer
 
 
@@ -20,12 +22,11 @@ def members(state: ClusterState, unit: UnitName) -> list[Row]:
     """List the other units of a unit's group. A follower with Influence=no does not belong to it."""
     found = {unit: state.rows[unit]}
     for row in (queue := [state.rows[unit]]):
-        named = row.spec.colocate_with if row.spec is not None else ()
-        for name in (*named, *sorted(state.edges.followed_by.get(row.unit, ()))):
+        for name in (*row.followed, *sorted(state.edges.followed_by.get(row.unit, ()))):
             other = state.rows.get(name)
             if other is None or other.spec is None or name in found or not _is_settled(other):
                 continue
-            if name in named or other.spec.has_influence:
+            if name in row.followed or other.spec.has_influence:
                 found[name] = other
                 queue.append(other)
     return queue[1:]
@@ -33,18 +34,12 @@ def members(state: ClusterState, unit: UnitName) -> list[Row]:
 
 def all_followers(state: ClusterState, unit: UnitName) -> list[UnitName]:
     """List the units that follow a unit, directly or through others."""
-    found = {unit: None}
-    for name in (queue := [unit]):
-        new = [one for one in state.edges.followed_by.get(name, ()) if one not in found]
-        found |= dict.fromkeys(new)
-        queue += new
-    return queue[1:]
+    return list(closure([unit], lambda name: state.edges.followed_by.get(name, ())))[1:]
 
 
 def _is_settled(row: Row) -> bool:
     """Whether a unit should run, and has its single instance on a node that it is not leaving."""
-    is_single = row.spec is not None and row.spec.instances == 1 and len(row.grants) == 1
-    return is_single and row.is_wanted and not any(grant.is_revoked for grant in row.grants.values())
+    return row.is_single and row.is_wanted and len(row.grants) == len(row.staying_on) == 1
 
 
 def cannot_follow(state: ClusterState, row: Row) -> bool:
@@ -52,14 +47,10 @@ def cannot_follow(state: ClusterState, row: Row) -> bool:
 
     A check whose first result is pending does not count, because the group would move in vain.
     """
-    if row.spec is None:
-        return False
-    partners = filter(
-        _is_settled, (state.rows[name] for name in row.spec.colocate_with if name in state.rows)
-    )
+    partners = filter(_is_settled, (state.rows[name] for name in row.followed if name in state.rows))
     nodes = (state.nodes[name] for other in partners for name in other.hosts())
     return any(
-        barred(row.spec, node, pending_checks(state.rows, state.edges, node))
+        not may_run(row, node, ANNOTATION, pending_checks(state.rows, state.edges, node))
         or data.obstacle(row, node.name)
         or disk_rules.file_system_obstacle(row, node.name)
         for node in nodes
@@ -89,7 +80,7 @@ def refusals(
     supposed = {**placer.placed, **{row.unit: (node,) for row in coming}}
     for row in coming:
         supposed[row.unit] = ()
-        yield from ((row.unit, one.text) for one in obstacles(state, row, state.nodes[node], supposed))
+        yield from ((row.unit, one.text) for one in all_obstacles(state, row, state.nodes[node], supposed))
         supposed[row.unit] = (node,)
         if row.is_frozen:
             yield row.unit, "it lacks a ticket, and would not start again"

@@ -13,8 +13,10 @@ from synod.model import adoption, data
 from synod.model.attributes import INFINITY
 from synod.model.commands import Desired, MoveUnit, NodeState
 from synod.model.rows import Row
+from synod.model.spec_index import closure
 from synod.model.state import ClusterState
 from synod.planner.units import floating
+from synod.planner.units.constraints import placement
 from synod.planner.units.groups import refusals
 from synod.planner.units.move_check import stranded
 from synod.planner.units.placer import Placer
@@ -27,7 +29,7 @@ def plan_move(
 
     ``unit`` has a row. With ``node`` None, the target is the best of the other nodes.
     """
-    if not (_is_single(state.rows[unit]) or state.rows[unit].is_floating):
+    if not (state.rows[unit].is_single or state.rows[unit].is_floating):
         return f"'{unit}' cannot be moved: it does not have Instances=1; drain a node instead"
     if node is not None and (node not in state.nodes or state.nodes[node].state is NodeState.LEFT):
         return f"'{node}' is not a node of this cluster"
@@ -71,22 +73,17 @@ def plan_forced_move(
     return move if isinstance(move, str) else replace(move, is_forced=bool(bound))
 
 
-def _is_single(row: Row) -> bool:
-    return row.spec is not None and row.spec.instances == 1
-
-
 def _group(state: ClusterState, unit: UnitName) -> list[Row]:
     """List a unit, and then the units that move with it.
 
     These include the units that a member follows even if they are down, because they decide where it starts.
     """
-    found = {unit: state.rows[unit]}
-    for row in (queue := [state.rows[unit]]):
-        for name in (*(row.spec.colocate_with if row.spec else ()), *_followers(state, row.unit)):
-            if name not in found and name in state.rows and _is_single(state.rows[name]):
-                found[name] = state.rows[name]
-                queue.append(found[name])
-    return queue
+
+    def neighbours(name: UnitName) -> Iterator[UnitName]:
+        names = (*state.rows[name].followed, *_followers(state, name))
+        return (one for one in names if one in state.rows and state.rows[one].is_single)
+
+    return [state.rows[name] for name in closure([unit], neighbours)]
 
 
 def _followers(state: ClusterState, unit: UnitName) -> Iterator[UnitName]:
@@ -160,8 +157,7 @@ class _Trial:
                     started = rows[provider.unit] = replace(provider, desired=Desired.STARTED)
                     started.forget_ends()
         self._state = replace(state, rows=rows)
-        placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in rows.items()}
-        self.placer = Placer(self._state, placed)
+        self.placer = Placer(self._state, placement(rows.values()))
 
     def refusal(self, node: NodeName) -> tuple[UnitName | None, str]:
         """Return a unit that cannot come to a node and the reason, or (None, "").

@@ -8,6 +8,7 @@ such a unit down, whether that unit is moved itself or stops with the moved unit
 from synod.base.ids import UnitName
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
+from synod.model.spec_index import closure
 from synod.model.state import ClusterState
 
 
@@ -37,12 +38,7 @@ def stranded(
 
 def affected(state: ClusterState, units: list[UnitName]) -> list[UnitName]:
     """List these units, and all units that their moves may stop."""
-    found = dict.fromkeys(units)
-    for name in (queue := list(found)):
-        along = [one for one in _stopped_with(state, name) if one not in found]
-        queue += along
-        found |= dict.fromkeys(along)
-    return queue
+    return list(closure(units, lambda name: _stopped_with(state, name)))
 
 
 def _stopped_with(state: ClusterState, unit: UnitName) -> list[UnitName]:

@@ -40,12 +40,13 @@ from synod.model.commands import Desired, NewGrant, Plan, Revocation, SetDesired
 from synod.model.node_checks import awaited_result, failed_check
 from synod.model.rows import Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
+from synod.model.spec_index import closure
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
 from synod.model.transaction import Transaction
 from synod.model.unit_state import UP_STATES
 from synod.planner.units import failback
-from synod.planner.units.capacity import sized, waiting
+from synod.planner.units.capacity import is_waiting, sized, waiting
 from synod.planner.units.constraints import (
     Placed,
     has_left,
@@ -54,6 +55,8 @@ from synod.planner.units.constraints import (
     is_up_elsewhere,
     keeps_failing,
     makes_room,
+    placement,
+    separated_units,
 )
 from synod.planner.units.groups import all_followers, cannot_follow, common_node, members
 from synod.planner.units.placer import Placer, importance, in_turn
@@ -149,17 +152,12 @@ def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
     for unit in list(found):
         spec = rows[unit].spec if unit in rows else None
         separated = spec.separate_from if spec is not None else ()
-        separated_units = (*edges.separated_from.get(unit, ()), *separated)
-        near |= dict.fromkeys(separated_units)
+        apart = (*edges.separated_from.get(unit, ()), *separated)
+        near |= dict.fromkeys(apart)
         # A retry may open a node for the whole group. Any other change reaches it unit by unit.
         has_failed = unit in rows and bool(rows[unit].fail_counts)
         followers = all_followers(state, unit) if has_failed else list(edges.followed_by.get(unit, ()))
-        for name in (*followers, *separated_units):
-            row = rows.get(name)
-            if row is None or row.spec is None or not row.is_due:
-                continue
-            if len(row.counted) < (row.spec.instances or 0):
-                found[name] = None
+        found |= {name: None for name in (*followers, *apart) if name in rows and is_waiting(rows[name])}
     specs = [rows[unit].spec for unit in (*found, *near) if unit in rows]
     if any(spec is not None and spec.needs_room for spec in specs):
         found |= dict.fromkeys(row.unit for row in waiting(sized(state)))
@@ -209,9 +207,7 @@ class _Draft:
         in_words: bool,
     ) -> None:
         self._ripe = ripe
-        self._read_placed = placed or (
-            lambda: {row.unit: granted_nodes(row) for row in state.rows.values() if row.grants}
-        )
+        self._read_placed = placed or (lambda: placement(row for row in state.rows.values() if row.grants))
         self._state = state
         self._in_words = in_words
         self.decisions: list[Decision] = []
@@ -369,8 +365,7 @@ class _Draft:
 
     def _stronger(self, spec: UnitSpec) -> list[UnitName]:
         """List the units for which this unit would have to make room, the most important first."""
-        separated_units = (*spec.separate_from, *self._state.edges.separated_from.get(spec.unit, ()))
-        names = (*separated_units, *self._claimants(spec))
+        names = (*separated_units(self._state, self._state.rows[spec.unit]), *self._claimants(spec))
         if not names:
             return []
         rows = [self._state.rows[name] for name in dict.fromkeys(names) if name in self._state.rows]
@@ -425,9 +420,7 @@ class _Draft:
                 node = self._rearrange(row)
             if node is None:
                 self._call_away(row)
-                if (row.spec is not None and len(row.spec.colocate_with) > 1) or cannot_follow(
-                    self._state, row
-                ):
+                if len(row.followed) > 1 or cannot_follow(self._state, row):
                     self._gather(row)
                 return
 
@@ -567,20 +560,13 @@ class _Draft:
 
     def _group(self, unit: UnitName, node: NodeName) -> dict[UnitName, None]:
         """Return a unit and the units on a node that it follows, directly or indirectly."""
-        found: dict[UnitName, None] = {unit: None}
-        queue = [unit]
-        for current in queue:
-            for name in self._partners(current):
-                if name not in found and node in self._placed.get(name, ()):
-                    found[name] = None
-                    queue.append(name)
-        return found
+        placed = self._placed
+        return closure([unit], lambda one: (to for to in self._partners(one) if node in placed.get(to, ())))
 
     def _partners(self, unit: UnitName) -> tuple[UnitName, ...]:
         """List the units in a unit's ColocateWith= whose placement it may influence."""
-        rows, row = self._state.rows, self._state.rows.get(unit)
-        names = row.spec.colocate_with if row is not None and row.spec is not None else ()
-        return tuple(name for name in names if row and name in rows and is_heard(row, rows[name]))
+        rows, row = self._state.rows, self._state.rows[unit]
+        return tuple(name for name in row.followed if name in rows and is_heard(row, rows[name]))
 
 
 def start_with_grants(

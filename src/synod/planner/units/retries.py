@@ -11,7 +11,7 @@ from synod.base.ids import NodeName
 from synod.model.rows import FailCount, Row
 from synod.model.state import ClusterState
 from synod.model.unit_recovery import lacks_node
-from synod.planner.units.constraints import required_partners
+from synod.planner.units.constraints import placement, required_partners
 from synod.planner.units.groups import all_followers
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import Placement, Withdrawal, decide
@@ -35,8 +35,7 @@ def retry_nodes(state: ClusterState, row: Row) -> tuple[list[NodeName], list[Nod
         one.grant_on(node) for one in direct if _outlasts(one, row) for node in looping
     ):
         return [], failed
-    placed = {name: tuple(one.node for one in other.grants.values()) for name, other in state.rows.items()}
-    placer, forgiven = Placer(state, placed), replace(row, fail_counts={})
+    placer, forgiven = Placer(state, placement(state.rows.values())), replace(row, fail_counts={})
     scores = {node: placer.score(forgiven, node) for node in failed if node in placer.nodes}
     # The first retry may still displace a unit: its failures on that node may be those of an old incident.
     free = [

@@ -13,15 +13,15 @@ Source: synod-unit(5), ROLES.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import COPY_PREFIX, CURRENT, READY_PREFIX, STALE, Condition
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.obstacles import ANNOTATION, Rule
+from synod.model.rows import NodeRow, Row, may_run
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit_state import UP_STATES
-from synod.planner.units.constraints import lasting, obstacles, required_partners
+from synod.planner.units.constraints import all_obstacles, placed_around, required_partners
 
 
 def instances_of(state: ClusterState, row: Row) -> list[UnitName]:
@@ -51,7 +51,8 @@ def awaited_standby(state: ClusterState, row: Row, node: NodeRow) -> NodeName | 
 def wins_in_vain(state: ClusterState, row: Row, node: NodeRow) -> bool:
     """Whether a role is placed nowhere because a drained node has a score and no standby has one."""
     spec = row.spec
-    if spec is None or row.grants or row.is_left_alone or not node.is_drained or barred(spec, node):
+    is_unplaced = not (row.grants or row.is_left_alone)
+    if spec is None or not (is_unplaced and node.is_drained and may_run(row, node, ANNOTATION)):
         return False
     standbys = list(_standbys(state, row, spec))
     is_open = any(not _is_behind(spec, one, node) for one in standbys)
@@ -60,16 +61,12 @@ def wins_in_vain(state: ClusterState, row: Row, node: NodeRow) -> bool:
 
 def _standbys(state: ClusterState, row: Row, spec: UnitSpec) -> Iterator[NodeRow]:
     """Yield the nodes that may get the role, or may get it when their data or their score have changed."""
-    placed = {name: tuple(grant.node for grant in one.grants.values()) for name, one in state.rows.items()}
+    placed = placed_around(state, row)
     measured = [one.attribute for one in spec.prefer if one.is_measure]
     for node in state.nodes.values():
-        if not node.may_be_granted or barred(replace(spec, where=()), node):
-            continue
-        is_temporary = all(
-            one.attribute in measured or _is_about_data(one, node) for one in _unmet(spec, node)
-        )
-        own = list(lasting(spec, node))
-        if is_temporary and all(reason in own for reason in obstacles(state, row, node, placed)):
+        rules = {one.rule for one in all_obstacles(state, row, node, placed)}
+        is_temporary = (one.attribute in measured or _is_about_data(one, node) for one in _unmet(spec, node))
+        if rules <= {Rule.WHERE, Rule.PREFER} and all(is_temporary):
             yield node
 
 

@@ -18,8 +18,9 @@ from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import declining
 from synod.planner.core.tables import Table, Tables
+from synod.planner.units import constraints
 from synod.planner.units.affinity import Affinities
-from synod.planner.units.constraints import Placed, awaited, is_at, is_done_for, lasting, reasons
+from synod.planner.units.constraints import Placed, awaited, is_at, is_done_for, separated_units
 from synod.planner.units.score import Reason, Score
 
 
@@ -55,19 +56,13 @@ class ScoreTables:
     def score(self, row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ...] = ()) -> Score:
         """Return the score of one node for a unit, with its reasons."""
         placed = _suppose(row, node, placed, along)
-        found = reasons(self._state, row, self._state.nodes[node], placed)
-        separated_units = self.separated_units(row)
-        takers = (name for name in self.kept.get(node, ()) if name in separated_units)
+        found = constraints.reasons(self._state, row, self._state.nodes[node], placed)
+        takers = (name for name in self.kept.get(node, ()) if name in separated_units(self._state, row))
         room = (Reason(-INFINITY, f"the node is being cleared for {name}") for name in takers)
         return Score((*found, *room, *self._affinities.reasons(row, node, placed)))
 
-    def separated_units(self, row: Row) -> tuple[UnitName, ...]:
-        """List the units that may not share a node with this unit, whichever has the SeparateFrom=."""
-        own = row.spec.separate_from if row.spec is not None else ()
-        return (*own, *self._state.edges.separated_from.get(row.unit, ()))
-
     def _plain(self, spec: UnitSpec) -> Table:
-        return {name: number(Score(tuple(lasting(spec, self._state.nodes[name])))) for name in self._nodes}
+        return {name: constraints.lasting_score(spec, self._state.nodes[name]) for name in self._nodes}
 
     def _confines(
         self, row: Row, spec: UnitSpec, placed: Placed, along: tuple[UnitName, ...]
@@ -90,10 +85,10 @@ class ScoreTables:
     def _special(self, row: Row, placed: Placed, along: tuple[UnitName, ...]) -> Iterable[NodeName]:
         """List the nodes whose score may differ from the base table of the annotation."""
         same = row.reports.groups.get(adopted_digest(row, self._state.specs), frozenset())
-        separated_units = self.separated_units(row)
-        if row.disks or bindings(row) or any(name in along for name in separated_units):
+        separated = separated_units(self._state, row)
+        if row.disks or bindings(row) or any(name in along for name in separated):
             return self._nodes
-        taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *separated_units))
+        taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *separated))
         special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))
         special |= dict.fromkeys([*row.errors, *declining(row, self._state.tickets)])
         if self._affinities.concern(row):

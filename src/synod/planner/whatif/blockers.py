@@ -1,32 +1,38 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds the obstacles that keep a unit from running, each with the changes that would remove it.
 
-The rules repeat those of units/constraints.py, and a test checks that the two agree. For a unit named in
-ColocateWith=, only the obstacles that keep it off the same node are considered. No change removes
-an obstacle that rests on a fact about data (model/facts.py, model/data.py).
+The obstacles on a node are those of units/constraints.py. For a unit named in ColocateWith=, only the
+obstacles that keep it off the same node are considered. No change removes an obstacle that rests on a fact
+about data (model/facts.py, model/data.py).
 """
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final, assert_never
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption, data, disk_rules
 from synod.model.attributes import INFINITY
-from synod.model.commands import NodeState, RequestedRole
+from synod.model.commands import NodeState
+from synod.model.obstacles import AVAILABLE, NODE, Obstacle, Rule
 from synod.model.placement import Use
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import NEGATION, UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import Ticket
 from synod.model.transaction import stopping_cause
-from synod.planner.units.constraints import awaited, is_at, makes_room
+from synod.planner.units.constraints import all_obstacles, placed_around, placement
 from synod.planner.units.placer import Placer
 from synod.planner.whatif import suggestions
 from synod.planner.whatif.suggestions import Effort, Suggestion
 
 Ways = tuple[Suggestion, ...]
 """The alternative changes that would each remove an obstacle; empty if no change would."""
+Path = tuple[UnitName, ...]
+
+_ALL: Final = frozenset(Rule)
+OWN: Final = AVAILABLE | {Rule.PREFER, Rule.DATA, Rule.DIFFERS, Rule.DISK}
+"""The rules that depend neither on other units nor on the unit's history."""
 
 
 def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
@@ -49,14 +55,10 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
                 continue
             ticket = state.tickets.get(name, Ticket())
             yield from ((suggestions.set_ticket(state, name, verb),) for verb in ticket.missing_verbs)
-        held = [state.nodes[grant.node] for grant in row.grants.values()]
-        missing = sorted(node.name for node in held if node.state is not NodeState.ONLINE)
-        if missing and len(held) >= (adoption.limit(row, state.nodes, state.specs) or 0):
-            nodes = [state.nodes[name] for name in missing]
-            yield (
-                *map(suggestions.bring_back, nodes),
-                *(suggestions.prove_off(node, unit) for node in nodes),
-            )
+        held = (state.nodes[name] for name in sorted(grant.node for grant in row.grants.values()))
+        away = [node for node in held if node.state is not NodeState.ONLINE]
+        if away and len(row.grants) >= (adoption.limit(row, state.nodes, state.specs) or 0):
+            yield (*map(suggestions.bring_back, away), *(suggestions.prove_off(node, unit) for node in away))
 
 
 def is_asked_for(state: ClusterState, row: Row) -> bool:
@@ -67,48 +69,75 @@ def is_asked_for(state: ClusterState, row: Row) -> bool:
 
 
 def on_node(
-    state: ClusterState, unit: UnitName, name: NodeName, path: tuple[UnitName, ...] = ()
+    state: ClusterState, unit: UnitName, name: NodeName, path: Path = (), scope: frozenset[Rule] = _ALL
 ) -> Iterator[Ways]:
     """Yield the obstacles to a new placement of a unit on a node; ``path`` lists its followers."""
     row, node = state.rows[unit], state.nodes[name]
-    spec = row.spec
-    yield from by_itself(state, unit, name)
-    if spec is None or not spec.is_exclusive or row.grant_on(name) is not None:
+    if (spec := row.spec) is None:
         return
-    if row.pin not in (None, name):
-        yield _moves(row, name, f"{unit} was moved to {row.pin}")
-    home = awaited(state, row)
-    if home not in (None, name):
-        yield (suggestions.ask_for(row), *_moves(row, name, f"{unit} waits for {home}, which was shut down"))
-    is_next = node.state in (NodeState.LEAVING, NodeState.FENCED)  # a new incarnation gets another try
-    if row.is_given_up_on(name) and not is_next:
-        # A start request resets the fail counts, but changes nothing for a unit that is running.
-        again = (suggestions.ask_for(row),) if not row.grants or not is_asked_for(state, row) else ()
-        yield (*again, *_moves(row, name, f"{unit} failed too often on {name}"))
-    yield from _partners(state, row, name, (*path, unit))
-    yield from _room(state, row, spec, name)
-
-
-def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[Ways]:
-    """Yield the obstacles on a node that depend neither on other units nor on the unit's history."""
-    row, node = state.rows[unit], state.nodes[name]
-    spec = row.spec
-    if spec is None:
-        return
-    yield from _machine(node, row, spec)
-    if row.grant_on(name) is not None:
-        return  # the unit runs there, or continues when the node is back
-    if _may_lack_data(state, spec, node) or data.obstacle(row, name, row.hosts()):
+    if row.grant_on(name) is not None:  # the unit runs there, or continues when the node is back
+        scope = NODE | {Rule.WITNESS}
+    elif _may_lack_data(state, spec, node) or data.obstacle(row, name, row.hosts()):
+        scope -= {Rule.NODES, Rule.AVOID_NODES, Rule.WHERE, Rule.PREFER}
         yield ()
-    else:
-        yield from _annotation(spec, node)
-    if disk_rules.obstacle(row, state.nodes, name):
-        yield ()  # its text says what to do
-    elif disk_rules.stays_missing(state.rows, row, state.nodes, name):
+    if Rule.DISK in scope and disk_rules.stays_missing(state.rows, row, state.nodes, name):
         yield ()  # the planner would try the node, and the start would fail
-    if not state.specs.is_same(row.reports.get(name, ""), spec):
-        what = "has a different annotation of" if name in row.reports else "has no annotation of"
-        yield (suggestions.install(unit, name, f"{name} {what} {unit}"),)
+    for one in all_obstacles(state, row, node, placed_around(state, row)):
+        if one.rule in scope and (spec.is_exclusive or one.rule in OWN):
+            yield from _remedies(state, spec, node, one, (*path, unit))
+    if Rule.OCCUPIED in scope and spec.is_exclusive:
+        yield from _room(state, row, spec, name)
+
+
+def _remedies(  # noqa: C901 (a table, one case per rule)
+    state: ClusterState, spec: UnitSpec, node: NodeRow, obstacle: Obstacle, path: Path
+) -> Iterator[Ways]:
+    """Yield the changes that an obstacle calls for; nothing if it needs none."""
+    row, unit, name, other = state.rows[spec.unit], spec.unit, node.name, obstacle.other
+    match obstacle.rule:
+        case Rule.LEFT | Rule.OFFLINE | Rule.UNRESPONSIVE:
+            yield (suggestions.bring_back(node),)
+        case Rule.DRAINED:
+            if spec.is_placed and not (row.is_left_alone and row.grant_on(name)):
+                yield (suggestions.undrain(name),)
+        case Rule.WITNESS | Rule.DATA | Rule.TICKET | Rule.DISK:
+            yield ()
+        case Rule.NODES:
+            key, more = f"Nodes={' '.join(spec.nodes)}", f"Nodes= of {unit} included {name}"
+            yield (suggestions.annotate(unit, key, lambda it: replace(it, nodes=(*it.nodes, name)), more),)
+        case Rule.AVOID_NODES:
+            yield (_without(unit, "AvoidNodes", "avoid_nodes", name),)
+        case Rule.WHERE:
+            yield (_without(unit, "Where", "where", obstacle.term),)
+        case Rule.PREFER:
+            if spec.is_exclusive:
+                yield (_without(unit, "Prefer", "prefer", obstacle.term),)
+        case Rule.MISSING | Rule.FILE_ERROR | Rule.DIFFERS:
+            yield (suggestions.install(row, name),)
+        case Rule.MOVED:
+            yield _moves(row, name, f"{unit} was moved to {row.pin}")
+        case Rule.AWAITED:
+            text = f"{unit} waits for {row.awaited}, which was shut down"
+            yield (suggestions.ask_for(row), *_moves(row, name, text))
+        case Rule.GIVEN_UP:
+            # A start request resets the fail counts, but changes nothing for a unit that is running.
+            again = (suggestions.ask_for(row),) if not row.grants or not is_asked_for(state, row) else ()
+            if node.state not in (NodeState.LEAVING, NodeState.FENCED):  # a new incarnation gets another try
+                yield (*again, *_moves(row, name, f"{unit} failed too often on {name}"))
+        case Rule.COLOCATION:
+            alone = _without(unit, "ColocateWith", "colocate_with", other)
+            if other not in path:
+                is_bound = _follows_data(state, other, name, path)
+                yield () if is_bound else (alone, *_ways_to(state, other, name, path))
+        case Rule.SEPARATION:
+            away = _away(state, state.rows[other], name)
+            for owner, named in (unit, other), (other, unit):
+                if owner in state.edges.separated_from.get(named, ()):
+                    yield (_without(owner, "SeparateFrom", "separate_from", named), away)
+        case Rule.OCCUPIED | Rule.WEAKER:
+            pass
+        case _:
+            assert_never(obstacle.rule)
 
 
 def placed_elsewhere(state: ClusterState, unit: UnitName, node: NodeName) -> Iterator[Ways]:
@@ -122,23 +151,8 @@ def placed_elsewhere(state: ClusterState, unit: UnitName, node: NodeName) -> Ite
     text = f"{unit} runs on {', '.join(sorted(homes))}, and stays there"
     leaders = [state.rows[name] for name in row.spec.colocate_with if name in state.rows]
     ways = [way for other in (row, *leaders) for way in _moves(other, node, text)]
-    more = f"Instances= of {unit} were {most + 1}"
-    yield tuple(ways) or (
-        suggestions.annotate(
-            unit, f"Instances={most}", lambda spec: replace(spec, instances=most + 1), more
-        ),
-    )
-
-
-def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
-    """Yield the obstacles that follow from a node's state and role."""
-    if node.state is not NodeState.ONLINE:
-        yield (suggestions.bring_back(node),)
-    stays = row.is_left_alone and row.grant_on(node.name) is not None
-    if node.is_drained and spec.is_placed and not stays:
-        yield (suggestions.undrain(node.name),)
-    if node.role is RequestedRole.WITNESS:
-        yield ()
+    key, more = f"Instances={most}", f"Instances= of {unit} were {most + 1}"
+    yield tuple(ways) or (suggestions.annotate(unit, key, lambda it: replace(it, instances=most + 1), more),)
 
 
 def _may_lack_data(state: ClusterState, spec: UnitSpec, node: NodeRow) -> bool:
@@ -158,7 +172,7 @@ def _may_lack_data(state: ClusterState, spec: UnitSpec, node: NodeRow) -> bool:
     return any(name in state.facts for name in tested)
 
 
-def _follows_data(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[UnitName, ...]) -> bool:
+def _follows_data(state: ClusterState, unit: UnitName, node: NodeName, path: Path) -> bool:
     """Whether a fact keeps a unit, or one in its ColocateWith=, off a node."""
     spec = state.rows[unit].spec if unit in state.rows and unit not in path else None
     return spec is not None and (
@@ -168,71 +182,22 @@ def _follows_data(state: ClusterState, unit: UnitName, node: NodeName, path: tup
     )
 
 
-def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
-    """Yield the obstacles that follow from the keys of the annotation."""
-    unit, name = spec.unit, node.name
-    if spec.nodes and name not in spec.nodes:
-        yield (
-            suggestions.annotate(
-                unit,
-                f"Nodes={' '.join(spec.nodes)}",
-                lambda spec: replace(spec, nodes=(*spec.nodes, name)),
-                f"Nodes= of {unit} included {name}",
-            ),
-        )
-    if name in spec.avoid_nodes:
-        yield (_without(unit, "AvoidNodes", "avoid_nodes", name),)
-    for condition in spec.where:
-        if not condition.holds(node.attribute(condition.attribute)):
-            yield (_without(unit, "Where", "where", condition),)
-    for preference in spec.prefer if spec.is_exclusive else ():
-        if preference.points_on(node.attribute) == -INFINITY:
-            yield (_without(unit, "Prefer", "prefer", preference),)
-
-
-def _partners(state: ClusterState, row: Row, node: NodeName, path: tuple[UnitName, ...]) -> Iterator[Ways]:
-    """Yield the obstacles from ColocateWith= and SeparateFrom=."""
-    spec = row.spec
-    if spec is None:
-        return
-    leaders = [state.rows[name] for name in spec.colocate_with if name in state.rows]
-    placed = {leader.unit: tuple(grant.node for grant in leader.grants.values()) for leader in leaders}
-    for name in spec.colocate_with:
-        if name not in path and not is_at(state, name, node, placed):
-            alone = _without(row.unit, "ColocateWith", "colocate_with", name)
-            is_bound = _follows_data(state, name, node, path)
-            yield () if is_bound else (alone, *_ways_to(state, name, node, path))
-    for name in dict.fromkeys((*spec.separate_from, *state.edges.separated_from.get(row.unit, ()))):
-        other = state.rows.get(name)
-        if other is None or other.spec is None or other.grant_on(node) is None:
-            continue
-        if makes_room(state, other.spec, spec):
-            continue
-        away = _away(state, other, node)
-        if name in spec.separate_from:
-            yield (_without(row.unit, "SeparateFrom", "separate_from", name), away)
-        if row.unit in other.spec.separate_from:
-            yield (_without(name, "SeparateFrom", "separate_from", row.unit), away)
-
-
 def _room(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> Iterator[Ways]:
     """Yield the violated Uses= and Spread= terms. Removing the term, or a competing unit, may help."""
     if not spec.needs_room:
         return
-    others = [other for other in state.rows.values() if other is not row and other.spec is not None]
+    others = [other for other in state.rows.values() if other.spec and other.grant_on(node)]
     for lacking in Placer(state, current_placement(state, row.unit)).lacks(row, node):
-        is_use = isinstance(lacking, Use)
-        key, field = ("Uses", "uses") if is_use else ("Spread", "spread")
-        conflicts = [
-            _away(state, other, node)
-            for other in others
-            if other.grant_on(node) is not None
-            and any(one.attribute == lacking.attribute for one in getattr(other.spec, field))
-        ]
-        yield (_without(row.unit, key, field, lacking), *conflicts)
+        key, field = ("Uses", "uses") if isinstance(lacking, Use) else ("Spread", "spread")
+        terms = ((other, one) for other in others for one in getattr(other.spec, field))
+        rivals = {other.unit: other for other, one in terms if one.attribute == lacking.attribute}
+        yield (
+            _without(row.unit, key, field, lacking),
+            *(_away(state, one, node) for one in rivals.values()),
+        )
 
 
-def _ways_to(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[UnitName, ...]) -> Ways:
+def _ways_to(state: ClusterState, unit: UnitName, node: NodeName, path: Path) -> Ways:
     """Return the changes for the first obstacle that keeps a colocation target off a node."""
     obstacles = list(everywhere(state, unit))
     if unit in state.rows:
@@ -256,14 +221,12 @@ def _away(state: ClusterState, row: Row, node: NodeName) -> Suggestion:
 
 def current_placement(state: ClusterState, unit: UnitName) -> dict[UnitName, tuple[NodeName, ...]]:
     """Return the placement of all units, with ``unit`` treated as unplaced."""
-    found = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
-    return found | {unit: ()}
+    return placement(state.rows.values()) | {unit: ()}
 
 
 def _moves(row: Row, node: NodeName, text: str, effort: Effort = Effort.WORD) -> Ways:
     """Return the suggestion to move a unit to a node; empty unless it has a single instance."""
-    is_single = row.spec is not None and row.spec.instances == 1
-    return (suggestions.move(row.unit, node, text, effort),) if is_single else ()
+    return (suggestions.move(row.unit, node, text, effort),) if row.is_single else ()
 
 
 def _without(unit: UnitName, key: str, field: str, item: object) -> Suggestion:

@@ -20,19 +20,13 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.commands import AlarmKind, NodeState
-from synod.model.rows import barred
+from synod.model.obstacles import STARTABLE
+from synod.model.rows import may_run
 from synod.model.state import ClusterState
 from synod.planner.units.floating import expected_node
 from synod.planner.units.placer import Placer
-from synod.planner.whatif.blockers import (
-    Ways,
-    by_itself,
-    current_placement,
-    everywhere,
-    is_asked_for,
-    on_node,
-    placed_elsewhere,
-)
+from synod.planner.whatif import blockers
+from synod.planner.whatif.blockers import Ways, everywhere, is_asked_for, on_node, placed_elsewhere
 from synod.planner.whatif.dry_run import DryRun, say, settle
 from synod.planner.whatif.suggestions import Suggestion
 
@@ -171,7 +165,7 @@ class _Search:
             yield ()  # another annotation may be adopted once more nodes are online
             return
         for name in self._sites:
-            obstacles = list(by_itself(state, self._unit, name))
+            obstacles = list(on_node(state, self._unit, name, scope=blockers.OWN))
             if row.grant_on(name) is not None:
                 yield ()  # a running instance may stay despite an obstacle, such as a drain
             elif all(obstacles):
@@ -197,7 +191,7 @@ class _Search:
         if row is None or not all(general):
             return
         before = self._dry_run.state.rows[unit]
-        table = Placer(state, current_placement(state, unit)).weigh(row)
+        table = Placer(state, blockers.current_placement(state, unit)).weigh(row)
         found: list[tuple[bool, int, int, list[Ways]]] = []
         for name in sorted(
             self._sites if unit == self._unit else _present(state),
@@ -262,11 +256,8 @@ def _places(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> l
         return [node.name for node in online if row.is_wanted and node.name == expected_node(state, unit)]
     if row.spec is None or row.spec.is_exclusive:
         return [node.name for node in online if row.grant_on(node.name) is not None]
-    return [
-        node.name
-        for node in online
-        if state.specs.is_same(row.reports.get(node.name, ""), row.spec) and not barred(row.spec, node)
-    ]
+    able = (node.name for node in online if may_run(row, node, STARTABLE))
+    return [name for name in able if state.specs.is_same(row.reports[name], row.spec)]
 
 
 def _cost(chosen: Chosen) -> tuple[int, int]:

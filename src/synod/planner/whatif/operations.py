@@ -11,8 +11,9 @@ from enum import StrEnum
 from synod.base.errors import NoSuchObjectError, RefusedError
 from synod.base.ids import NodeName, UnitName, state_word
 from synod.model.commands import Command, Desired, DrainNode, Fenced, NodeState, NoOp, Proof, SetDesired
+from synod.model.obstacles import STARTABLE
 from synod.model.placement import Share
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.rows import NodeRow, Row, allowed_nodes
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -161,7 +162,7 @@ class _Prediction:
 
     def _placed(self, row: Row) -> list[NodeName]:
         """List the nodes that start a unit once its providers are up."""
-        nodes, spec = self._state.nodes, self._specs[row.unit]
+        nodes = self._state.nodes
         if row.is_floating:
             node = expected_node(self._state, row.unit) if row.is_wanted else None
             return [] if node is None else [node]
@@ -170,8 +171,7 @@ class _Prediction:
         if row.lacks or self._is_requested(row, Desired.STOPPED):
             return []
         if self._is_requested(row, Desired.STARTED) or (row.is_wanted and row.unit in self._waiting):
-            offering = (nodes[name] for name in row.offered_by)
-            return [one.name for one in offering if one.state is NodeState.ONLINE and not barred(spec, one)]
+            return allowed_nodes(row, nodes, STARTABLE)
         return list(self._before[row.unit])
 
     def _serves(self, provider: UnitName, spec: UnitSpec, up: Homes) -> bool:

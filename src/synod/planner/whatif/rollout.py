@@ -15,11 +15,9 @@ from synod.model import adoption
 from synod.model.addresses import owner_of
 from synod.model.commands import (
     Desired,
-    NodeState,
     Observation,
     Observe,
     ReportSpecs,
-    RequestedRole,
     SetDesired,
     SpecReport,
 )
@@ -29,7 +27,7 @@ from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import pulled_in
 from synod.model.unit_state import UP_STATES, is_address
-from synod.planner.units.constraints import stands_in_the_way
+from synod.planner.units.constraints import placement, stands_in_the_way
 from synod.planner.units.plan import Decision, InPlace, Placement, Withdrawal
 from synod.planner.whatif.dry_run import say, settle
 
@@ -99,11 +97,7 @@ def _reports(
 ) -> Iterator[ReportSpecs]:
     """Yield the reports of the nodes that have a unit; for a new unit, of all nodes that may run units."""
     row = state.rows.get(unit)
-    able = [
-        name
-        for name, node in state.nodes.items()
-        if node.state is not NodeState.LEFT and node.role is not RequestedRole.WITNESS
-    ]
+    able = [name for name, node in state.nodes.items() if node.is_worker]
     nodes = dict.fromkeys((*row.reports, here)) if row is not None and row.reports else dict.fromkeys(able)
     found = row.found if row is not None else {}
     for name in nodes:
@@ -112,9 +106,7 @@ def _reports(
 
 
 def _homes(state: ClusterState) -> Homes:
-    return {
-        name: tuple(sorted(grant.node for grant in row.grants.values())) for name, row in state.rows.items()
-    }
+    return {name: tuple(sorted(nodes)) for name, nodes in placement(state.rows.values()).items()}
 
 
 def _outcomes(taken: Sequence[Decision], before: Homes, after: Homes) -> Iterator[Outcome]:

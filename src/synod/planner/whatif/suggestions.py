@@ -6,7 +6,7 @@ This module also rates the effort of applying a change. ``blockers`` finds where
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
 from synod.base.ids import NodeName, UnitName, state_word
@@ -20,6 +20,7 @@ from synod.model.commands import (
     MoveUnit,
     NodeState,
     Proof,
+    ReportManager,
     ReportSpecs,
     SetDesired,
     SetMask,
@@ -190,14 +191,16 @@ def give_up_ticket(state: ClusterState, ticket: str) -> Suggestion:
 
 
 def bring_back(node: NodeRow) -> Suggestion:
-    """Suggest bringing a node online. A lost or unattended node keeps its incarnation."""
-    is_there = node.state in (NodeState.LOST, NodeState.UNATTENDED)
+    """Suggest bringing a node and its PID 1 back. A lost or unattended node keeps its incarnation."""
+    name, is_online = node.name, node.state is NodeState.ONLINE
+    is_there = is_online or node.state in (NodeState.LOST, NodeState.UNATTENDED)
     boot = node.boot if is_there and node.boot else f"{node.boot}+"
+    answer = [ReportManager(node=name, is_unresponsive=False, lacks_bus=False)] * node.is_unresponsive
     return Suggestion(
-        text=f"{node.name} is {node.state_text}",
-        otherwise=f"{node.name} were online",
+        text=f"PID 1 of {name} does not answer" if is_online else f"{name} is {node.state_text}",
+        otherwise=f"PID 1 of {name} answered" if is_online else f"{name} were online",
         effort=Effort.MACHINE,
-        commands=lambda _: [SetNode(node=node.name, state=NodeState.ONLINE, boot=boot)],
+        commands=lambda _: [SetNode(node=name, state=NodeState.ONLINE, boot=boot), *answer],
     )
 
 
@@ -213,18 +216,18 @@ def prove_off(node: NodeRow, unit: UnitName) -> Suggestion:
     )
 
 
-def install(unit: UnitName, node: NodeName, text: str) -> Suggestion:
-    """Suggest installing the adopted annotation on a node."""
-
-    def commands(state: ClusterState) -> Iterable[Command]:
-        report = SpecReport(unit=unit, spec=state.rows[unit].spec)
-        return [ReportSpecs(node=node, reports=(report,))]
-
+def install(row: Row, node: NodeName) -> Suggestion:
+    """Suggest installing the adopted annotation on a node, or correcting the error in its files."""
+    unit, error = row.unit, row.errors.get(node)
+    what = "has a different annotation of" if node in row.reports else "has no annotation of"
+    repaired = f"the error in the files of {unit} on {node} were corrected"
     return Suggestion(
-        text=text,
-        otherwise=f"{node} had the adopted annotation of {unit}",
+        text=error or f"{node} {what} {unit}",
+        otherwise=repaired if error else f"{node} had the adopted annotation of {unit}",
         effort=Effort.FILES,
-        commands=commands,
+        commands=lambda state: [
+            ReportSpecs(node=node, reports=(SpecReport(unit=unit, spec=state.rows[unit].spec),))
+        ],
     )
 
 
@@ -246,6 +249,6 @@ def reannotate(state: ClusterState, unit: UnitName, edit: Edit) -> list[Command]
     nodes = [node for node, text in row.reports.items() if state.specs.is_same(text, row.spec)]
     report = SpecReport(unit=unit, spec=edit(row.spec))
     return [
-        *(ReportSpecs(node=node, reports=(report,)) for node in nodes),
+        *(ReportSpecs(node=one, reports=(replace(report, error=row.errors.get(one, "")),)) for one in nodes),
         *(AdoptSpec(unit=unit, node=node) for node in nodes[:1]),
     ]

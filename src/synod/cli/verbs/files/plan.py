@@ -25,6 +25,7 @@ from synod.config.edits import Edit, edits, subject
 from synod.config.settings import load_host
 from synod.host.paths import Paths
 from synod.host.unit_files import digest
+from synod.model.adoption import exceeded_limit
 from synod.model.snapshot import decode_state
 from synod.model.state import ClusterState
 from synod.planner.whatif.downtime import Span, Times, downtimes
@@ -65,16 +66,12 @@ class Proposal:
     def extra_instances(self) -> Iterator[str]:
         """Yield advice on each unit that runs on more nodes than its first annotation allows."""
         for edit in self.edits:
-            spec, row = edit.spec, self.state.rows.get(edit.unit)
-            if spec is None or not spec.is_exclusive or (row is not None and row.spec is not None):
-                continue
-            on = [
-                node for node, one in self.surveys.items() if one is not None and edit.unit in one["active"]
-            ]
-            if spec.instances is not None and len(on) > spec.instances:
+            row = self.state.rows.get(edit.unit)
+            on = [node for node, one in self.surveys.items() if one and edit.unit in one["active"]]
+            if (row is None or row.spec is None) and (most := exceeded_limit(edit.spec, len(on))):
                 yield (
                     f"{edit.unit} already runs on {first_names(on, ', ')}, which is more than "
-                    f"Instances={spec.instances} allows. Choose the copies that end, and on their nodes "
+                    f"Instances={most} allows. Choose the copies that end, and on their nodes "
                     f"run: systemctl stop {edit.unit}"
                 )
 
