@@ -4,13 +4,14 @@
 import random
 from dataclasses import replace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName
 from synod.base.node_map import NodeMap
 from synod.model.attributes import Preference
-from synod.model.commands import Desired, NewGrant
+from synod.model.commands import CountFailures, Desired, NewGrant, Observation, Observe
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -19,6 +20,7 @@ from synod.planner.units.plan import plan
 from synod.planner.whatif.counterfactual import counterfactual
 from synod.planner.whatif.dry_run import DryRun, settle
 from tests.planner.clusters import NODES, A, B, C, D, U, V, hold, make
+from tests.planner.scripts import Stage, annotate
 
 WAL = Preference(attribute="wal", value="@", score=1)
 ROLE = UnitSpec(unit=V, colocate_with=(U,), prefer=(WAL,))
@@ -102,3 +104,30 @@ def test_why_it_is_not_where_the_other_one_is_down() -> None:
     assert answer.found is not None
     verbs = [suggestion.verb for suggestion in answer.found.suggestions]
     assert verbs == ["synodctl start u.service", "synodctl move v.service b"]
+
+
+@pytest.mark.parametrize(
+    ("count", "active", "keys", "node"),
+    [
+        (1, "active", [], "a"),
+        (3, "active", [], "b"),
+        (1, "activating", [], "b"),
+        (3, "active", ["Nodes=a"], "a"),
+        (3, "active", ["Where=score>0", "Prefer=@score:1"], "a"),
+    ],
+)
+def test_a_follower_avoids_an_instance_that_keeps_failing(
+    count: int, active: str, keys: list[str], node: str
+) -> None:
+    made = Stage()
+    for name in A, B:
+        made.node(name)
+        made.happen(["set", name, "score=1"])
+    made.unit(annotate(U, ["Instances=all"]))
+    made.unit(annotate(V, [f"ColocateWith={U}", "Prefer=a:100", *keys]))
+    made.happen(["start", U])
+    for name in A, B:
+        made.add(Observe(node=name, observations=(Observation(unit=U, active=active),)))
+    made.add(CountFailures(unit=U, node=A, count=count, reason="its health check failed"))
+    made.happen(["start", V])
+    assert made.state.rows[V].staying_on == [node]

@@ -30,7 +30,7 @@ Placed = MutableMapping[UnitName, tuple[NodeName, ...]]
 """Unit -> its nodes, including the decisions that the current plan has made so far."""
 
 HEALTH_SCORE: Final = INFINITY // 4
-"""The weight of a known fault of a device: more than any finite preference in practice."""
+"""The weight of a known fault of a device or an instance: more than any finite preference in practice."""
 DIFFERS: Final = "the node's annotation differs from the adopted one"
 
 
@@ -188,8 +188,8 @@ def _partners(
             yield Obstacle(Rule.COLOCATION, f"ColocateWith={name}, which is not {how} there", other=name)
         elif is_up_elsewhere(state, name, node, placed):
             yield Reason(1 - INFINITY, f"ColocateWith={name}, which is up elsewhere and not yet there")
-        elif other is not None and node in other.fail_counts and node in other.waiting_on:
-            yield Reason(1 - INFINITY, f"ColocateWith={name}, which has failed there")
+        elif other is not None and node in other.fail_counts and (points := _distrust(other, spec, node)):
+            yield Reason(points, f"ColocateWith={name}, which has failed there")
     for name in sorted(set(separated_units(state, row))):
         if node not in placed.get(name, ()):
             continue
@@ -201,6 +201,17 @@ def _partners(
             else f"{name} is placed there and has SeparateFrom={spec.unit}"
         )
         yield Obstacle(Rule.WEAKER if is_weaker else Rule.SEPARATION, says, other=name)
+
+
+def _distrust(row: Row, follower: UnitSpec, node: NodeName) -> int:
+    """Return a follower's points for an instance that has failed on a node, and is tried again there.
+
+    Beyond FailureLimit= it does not help that the instance is up. But a role goes to the best copy of data.
+    """
+    if node in row.waiting_on:
+        return 1 - INFINITY
+    is_sick = row.is_given_up_on(node) or row.observed.get(node) not in UP_STATES
+    return -HEALTH_SCORE if is_sick and row.is_per_node and not follower.needs_score else 0
 
 
 def is_done_for(state: ClusterState, other: UnitName, unit: UnitName, node: NodeName) -> bool:
