@@ -6,7 +6,7 @@ not begin it again. That time is after the commit of the fencing, so no delay en
 """
 
 from synod.base.messages import PRIORITY_WARNING, MessageId
-from synod.base.usec import Usec, format_span, sooner
+from synod.base.usec import Usec, format_span
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.model.attributes import inhibit_max_usec
@@ -21,27 +21,16 @@ class DelayExpiry:
         self._view = view
         self._proposals = proposals
         self._seen_at: dict[int, Usec] = {}
-        self._proposed: dict[int, None] = {}
-        self._deadline: Usec | None = None
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next inhibitor's time ends; None unless this node is the leader."""
-        return self._deadline
-
-    def tick(self) -> None:
-        """Handle the deadline."""
-        self.reconcile()
 
     def reconcile(self) -> None:
         """Note new delays. On the leader, propose the end of the waits that have timed out."""
         view, delays = self._view, self._view.state.applications.inhibitors.delays
-        self._deadline = None
+        view.timers.set(self, None)
         if not delays:
             return
         self._seen_at = {delay.index: self._seen_at.get(delay.index, view.now) for delay in delays}
         for delay in delays:
-            if view.is_leading and delay.index not in self._proposed:
+            if view.is_leading and not self._proposals.is_pending((self, delay.index)):
                 self._check(delay)
 
     def _check(self, delay: Delay) -> None:
@@ -50,7 +39,7 @@ class DelayExpiry:
         ends = {name: Usec(since + table.longest([name], limit)) for name in delay.awaited}
         late = tuple(name for name, end in ends.items() if end <= view.now)
         if not late:
-            self._deadline = sooner(self._deadline, min(ends.values()))
+            view.timers.at_latest(self, min(ends.values()))
             return
         text = (
             f"The takeover from '{delay.node}' no longer waits for {table.describe(late)}: "
@@ -58,9 +47,7 @@ class DelayExpiry:
         )
 
         def settled(change: Change | None) -> None:
-            del self._proposed[delay.index]
             if change is not None and change.units:
                 view.outbox.report(MessageId.INHIBITOR_TIMED_OUT, PRIORITY_WARNING, text)
 
-        self._proposed[delay.index] = None
-        self._proposals.put(ExpireDelay(ids=late, index=delay.index), settled)
+        self._proposals.ensure((self, delay.index), ExpireDelay(ids=late, index=delay.index), settled)

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from typing import Final
 
 from synod.base.messages import PRIORITY_WARNING, MessageId
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.departure import LOCK_GRACE_USEC, Departure
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
@@ -64,10 +64,7 @@ class Locks:
         """When this agent first had to delay each request that may not wait."""
         self._alarm_at: Final[dict[int, Usec | None]] = {}
         """When each overdue lock causes an alarm; None once it has."""
-        self._is_proposing = False
         self._next_entry_at = self._next_kill_at = Usec(0)
-        self.deadline: Usec | None = None
-        """When reconcile() must be called again, to kill a holder, refuse a request or propose an entry."""
 
     def handle(self, event: LockOpened | LockClosed) -> None:
         """Record that a descriptor is open or closed."""
@@ -81,7 +78,8 @@ class Locks:
 
     def reconcile(self) -> None:
         """Grant, refuse and revoke. Call this after the watchdog was reconciled."""
-        view, self.deadline = self._view, None
+        view = self._view
+        view.timers.set(self, None)
         if not self._locks and not view.state.applications.locks.claims_of(view.me):
             return
         for lock in list(self._locks.values()):
@@ -95,7 +93,7 @@ class Locks:
                 name, path = lock.request.name, lock.request.path
                 self._watchdog.reset(f"it has lost the lock '{name}', but {path} is still in use")
             self._report_survivors(lock)
-        if view.is_current and not self._is_proposing and not view.state.successor:
+        if view.is_current and not self._proposals.is_pending(self) and not view.state.successor:
             self._propose()
 
     def _put(self, lock: LocalLock) -> None:
@@ -108,9 +106,9 @@ class Locks:
         self._view.outbox.put(UpdateLock(lock=lock))
 
     def _is_due(self, moment: Usec) -> bool:
-        """Whether a moment has come. If not, it becomes a deadline."""
+        """Whether a moment has come. If not, reconcile() is called again by then."""
         if moment > self._view.now:
-            self.deadline = sooner(self.deadline, moment)
+            self._view.timers.at_latest(self, moment)
         return moment <= self._view.now
 
     def _token(self, lock: LocalLock) -> int | None:
@@ -181,7 +179,7 @@ class Locks:
         if is_any and self._is_due(self._next_kill_at):
             view.outbox.put(KillLockHolders())
             self._next_kill_at = Usec(view.now + REPEAT_USEC)
-            self.deadline = sooner(self.deadline, self._next_kill_at)
+            view.timers.at_latest(self, self._next_kill_at)
 
     def _report_survivors(self, lock: LocalLock) -> None:
         """Raise an alarm, once, if the kills do not end a holder, for which other nodes may wait."""
@@ -210,13 +208,12 @@ class Locks:
             return
         interval = ENTRY_USEC * len(view.state.nodes)
         self._next_entry_at = Usec(max(self._next_entry_at, view.now - BURST_ENTRIES * interval) + interval)
-        self._is_proposing = True
         command = ChangeLocks(node=view.me, boot=view.boot, released=released, requested=requested)
-        self._proposals.put(command, lambda change: self._settled(command, change))
+        self._proposals.ensure(self, command, lambda change: self._settled(command, change))
 
     def _settled(self, command: ChangeLocks, change: Change | None) -> None:
         """Refuse the requests that have left no claim, unless another attempt could succeed."""
-        view, self._is_proposing = self._view, False
+        view = self._view
         if change is None or change.refusal or view.state.nodes[view.me].state is not NodeState.ONLINE:
             return
         for request in command.requested:

@@ -68,7 +68,6 @@ class LeavingNode:
         """Return the status of each client that gets a reply, and whether the node has left."""
         self.view.set_time(Usec(now))
         self.proposals.set_time(Usec(now))
-        self.proposals.tick()
         self.view.timers.fire(Usec(now))
         self.departure.reconcile()
         effects = self.view.outbox.take()

@@ -34,3 +34,10 @@ def test_a_timer_that_is_put_off_for_ever_takes_no_more_memory():
     size, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert size < 50_000
+
+
+def test_at_latest_brings_a_timer_forward_and_never_puts_it_off():
+    timers = Timers()
+    for at, expected in ((5, 5), (7, 5), (3, 3)):
+        timers.at_latest("key", at)
+        assert timers.deadline == expected

@@ -15,7 +15,7 @@ from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.cluster.log_adapter import ROWS_MAX
-from synod.engine.cluster.replica import BUSY_ENTRIES, REPORT_USEC, SLICE_USEC, Replica
+from synod.engine.cluster.replica import BUSY_ENTRIES, IDLE_USEC, REPORT_USEC, SLICE_USEC, Replica
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Report
 from synod.engine.protocol.messages import StateChecksum
@@ -137,10 +137,12 @@ def test_a_large_state_is_encoded_in_several_steps() -> None:
     view.state.rows.update((u(f"u{n}"), Row(unit=u(f"u{n}"))) for n in range(ROWS_MAX + 1))
     replica = Replica(view, lambda: None)
     replica.state_changed()
-    replica.tick()
-    assert (replica.deadline, view.outbox.take()) == (SLICE_USEC, ())
-    replica.tick()
-    assert (replica.deadline, len(view.outbox.take())) == (SLICE_USEC, 1), "only the comparison is left"
+    for sent in (0, 1, 0):  # two slices, and the comparison
+        assert view.timers.deadline == view.now + (SLICE_USEC if view.now else IDLE_USEC)
+        view.set_time(view.timers.deadline)
+        view.timers.fire(view.now)
+        assert len(view.outbox.take()) == sent
+    assert view.timers.deadline is None
 
 
 def test_a_busy_log_spreads_the_encoding_over_entries(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -166,7 +168,7 @@ def test_a_busy_log_spreads_the_encoding_over_entries(monkeypatch: pytest.Monkey
 def test_a_peer_whose_checksum_keeps_changing_is_logged_once_in_an_interval() -> None:
     view = NodeView(me=NodeName("a"), boot="b", agent=1, is_booting=False)
     replica = Replica(view, lambda: None)
-    replica.tick()
+    replica._encode()
     early = REPORT_USEC - 1
     for now, peer, lines in ((0, "b", 1), (early, "b", 0), (early, "c", 1), (REPORT_USEC, "b", 1)):
         view.now = Usec(now)

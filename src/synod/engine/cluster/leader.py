@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.cluster.voters import VoterChoice
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.row_index import RowIndex
@@ -63,7 +64,6 @@ class Expiry:
         self._proposals = proposals
         self._since: dict[TimedCommand, Usec] = {}
         self._timeouts: dict[TimedCommand, int] = {}
-        self._proposed: dict[TimedCommand, None] = {}
         self._long_pauses: dict[TimedCommand, tuple[UnitName, int]] = {}
         """The retries that follow a long pause, each with its key in ``_long_retries``."""
         self._long_retries: dict[tuple[UnitName, int], int] = {}
@@ -88,19 +88,17 @@ class Expiry:
             self._timeouts = dict(command for row in rows for command in self._find(row))
             self._since = {command: self._since.get(command, now) for command in self._timeouts}
         for command, since in self._since.items():
-            if since + self._timeouts[command] <= now and command not in self._proposed:
+            if since + self._timeouts[command] <= now:
                 self._propose(command)
 
     def _propose(self, command: TimedCommand) -> None:
         key = self._long_pauses.get(command)
 
         def settled(change: Change | None) -> None:
-            self._proposed.pop(command, None)
             if key is not None and change is not None and not change.refusal:
                 self._long_retries[key] = self._long_retries.get(key, 0) + 1
 
-        self._proposed[command] = None
-        self._proposals.put(command, settled)
+        self._proposals.ensure((self, command), command, settled)
 
     def _retries(
         self, row: Row, soon: list[NodeName], later: list[NodeName], expire_usec: int
@@ -152,46 +150,43 @@ class LeaderTasks:
         self._proposals = proposals
         self._change = change
         self._timed = view.add_index(_may_have_timeout)
-        self._is_setting_mesh = False
-        self._check_at: Usec | None = None
-        """The time of the next check; None if nothing needs a check before the next entry."""
+        self._log: LogAdapter
         self._expiry = Expiry(view, proposals, self._timed)
         self._choice = VoterChoice(view)
 
-    @property
-    def deadline(self) -> Usec | None:
-        """The time of the next check; None unless this node is the leader."""
-        return self._check_at if self._view.is_leading else None
+    def follow(self, log: LogAdapter) -> None:
+        """Name the log whose members this node manages. Call this once, before the first step."""
+        self._log = log
 
     def became_leader(self) -> None:
         """Restart all expiry timers."""
         self._expiry = Expiry(self._view, self._proposals, self._timed)
         self._choice = VoterChoice(self._view)
-        self._check_at = self._view.now
+        self._view.timers.set(self, self._view.now, self._check)
 
     def note(self, change: Change) -> None:
         """Schedule a check after an applied entry."""
         if not self._view.is_leading:
             return
-        self._check_at = sooner(self._check_at, Usec(self._view.now + CHECK_USEC))
+        self._view.timers.at_latest(self, Usec(self._view.now + CHECK_USEC), self._check)
         self._choice.note(change.nodes)
 
-    def tick(
-        self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
-    ) -> None:
-        """Check the log's membership and the timeouts, if the next check is due."""
-        if not self._view.is_leading or self._check_at is None or self._check_at > self._view.now:
+    def _check(self) -> None:
+        """Check the log's membership and the timeouts, and again later while any of them is pending."""
+        if not self._view.is_leading:
             return
+        voters, learners = self._log.core.voters, self._log.core.learners
         self._expiry.reconcile()
         self._choice.report(voters)
-        self._match_members(voters, learners, lag)
+        self._match_members(voters, learners)
         self._match_mesh(voters)
         is_done = (
             self._expiry.is_idle
-            and not self._is_setting_mesh
+            and not self._proposals.is_pending(self)
             and self._are_members_matched(voters, learners)
         )
-        self._check_at = self._choice.next_overdue_at() if is_done else Usec(self._view.now + CHECK_USEC)
+        at = self._choice.next_overdue_at() if is_done else Usec(self._view.now + CHECK_USEC)
+        self._view.timers.set(self, at, self._check)
 
     def _match_mesh(self, voters: tuple[NodeName, ...]) -> None:
         """Keep the present and the desired voters in the mesh, if the cluster is large enough for one.
@@ -207,14 +202,8 @@ class LeaderTasks:
             mesh = sorted(kept & state.nodes.keys())
         elif count > SINGLE_TIER_NODES_MAX:
             mesh = self._choice.parents()
-        if tuple(mesh) != state.mesh and not self._is_setting_mesh:
-            self._is_setting_mesh = True
-            self._proposals.put(
-                SetMesh(nodes=tuple(mesh)), self._mesh_settled, timeout_usec=Usec(2 * USEC_PER_SEC)
-            )
-
-    def _mesh_settled(self, _: Change | None) -> None:
-        self._is_setting_mesh = False
+        if tuple(mesh) != state.mesh:
+            self._proposals.ensure(self, SetMesh(nodes=tuple(mesh)), timeout_usec=Usec(2 * USEC_PER_SEC))
 
     def _log_members(self) -> list[NodeName]:
         """List the nodes to which the leader itself must replicate. Children get the log from parents."""
@@ -228,9 +217,7 @@ class LeaderTasks:
             {*voters, *learners} == present and {*voters} == {*self.desired_voters(voters)}
         )
 
-    def _match_members(
-        self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
-    ) -> None:
+    def _match_members(self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...]) -> None:
         """Make the log's members match the cluster's nodes, one change at a time.
 
         An external log has no voters among the nodes, and needs no changes.
@@ -247,7 +234,7 @@ class LeaderTasks:
             if name not in voters and name not in learners:
                 return self._change(Operation.ADD_LEARNER, name)
         wanted = self.desired_voters(voters)
-        change = self._choice.next_change(voters, wanted, {name: lag(name) for name in learners})
+        change = self._choice.next_change(voters, wanted, {name: self._log.lag(name) for name in learners})
         return None if change is None else self._change(*change)
 
     def desired_voters(self, voters: tuple[NodeName, ...]) -> list[NodeName]:

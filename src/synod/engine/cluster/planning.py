@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_SEC, Usec, sooner
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.budget import PAUSE_USEC
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.row_index import RowIndex
@@ -54,8 +54,6 @@ class Planning:
         """The units for the next pass."""
         self._rest: list[UnitName] = []
         """The units that the current pass has yet to plan, in order."""
-        self._is_proposing = False
-        self._resume_at: Usec | None = None
         self._with_delay = view.add_index(_has_delay)
         self._ripe_at: dict[Route, Usec] = {}
         """When FailbackDelaySec= ends, for the routes that are still delayed. A new leader begins again."""
@@ -66,28 +64,26 @@ class Planning:
         """Whether a group waits for the end of its FailbackDelaySec=."""
         return bool(self._ripe_at)
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When the pass continues after a piece that needed no entry, or a delay ends."""
-        return sooner(self._resume_at, min(self._ripe_at.values())) if self._ripe_at else self._resume_at
+    def _set_delays(self, ripe_at: dict[Route, Usec]) -> None:
+        self._ripe_at = ripe_at
+        self._view.timers.set((self, "failback"), min(ripe_at.values(), default=None), self._ripen)
 
-    def tick(self) -> None:
-        """Let reconcile() plan the next piece, and the failbacks that are due."""
-        self._resume_at = None
+    def _ripen(self) -> None:
+        """Let reconcile() plan the failbacks that are due."""
         for route in [route for route, at in self._ripe_at.items() if at <= self._view.now]:
             del self._ripe_at[route]
             self._ripe[route] = self._unplanned[route.unit] = None
+        self._set_delays(self._ripe_at)
 
     def _time_failbacks(self) -> None:
         """Begin the delay for each node that has become a better one, and forget those that have ceased."""
         view = self._view
         routes = delayed_routes(view.state, self._placed.read()) if self._with_delay.read() else {}
         self._ripe = {route: None for route in self._ripe if route in routes}
-        self._ripe_at = {
-            route: self._ripe_at.get(route, Usec(view.now + delay))
-            for route, delay in routes.items()
-            if route not in self._ripe
-        }
+        delays = {route: delay for route, delay in routes.items() if route not in self._ripe}
+        self._set_delays(
+            {route: self._ripe_at.get(route, Usec(view.now + delays[route])) for route in delays}
+        )
 
     def begin_again(self) -> None:
         """Plan every unit, because this node has become the leader or a node has changed."""
@@ -115,10 +111,12 @@ class Planning:
         """Plan the next piece, unless an earlier plan is still unsettled."""
         state = self._view.state
         if not self._view.is_leading:
-            self._ripe_at.clear()
+            if self._ripe_at:
+                self._set_delays({})
             self._ripe.clear()
             return
-        if self._is_proposing or self._resume_at is not None or self._view.awaits_upgrade:
+        is_pausing = self._view.timers.at(self) is not None
+        if self._proposals.is_pending(self) or is_pausing or self._view.awaits_upgrade:
             return
         if self._unplanned and not self._rest:
             self._time_failbacks()
@@ -130,17 +128,15 @@ class Planning:
         draft = plan(state, piece, self._placed.read, self._ripe)
         if draft is None:
             if self._rest or self._unplanned:
-                self._resume_at = Usec(self._view.now + PAUSE_USEC)
+                self._view.timers.set(self, Usec(self._view.now + PAUSE_USEC))
             return
-        self._is_proposing = True
 
         def settled(change: Change | None) -> None:
-            self._is_proposing = False
             if change is None or change.refusal:
                 self._mark((*piece, *self._rest))
                 self._rest = []
 
-        self._proposals.put(draft, settled, timeout_usec=TIMEOUT_USEC)
+        self._proposals.ensure(self, draft, settled, timeout_usec=TIMEOUT_USEC)
 
     def _take_piece(self) -> list[UnitName]:
         """Remove and return the first units of the pass.

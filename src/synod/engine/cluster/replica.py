@@ -25,7 +25,7 @@ from synod.base.codec import MalformedError
 from synod.base.errors import DivergedError, ReplicaError
 from synod.base.ids import NodeName
 from synod.base.messages import PRIORITY_ERROR, MessageId
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.log_adapter import ROWS_MAX
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import StateChecksum
@@ -95,17 +95,8 @@ class Replica:
         """The peers whose last comparable checksum differed, each with the index of the first difference."""
         self._quiet_until: dict[NodeName, Usec] = {}
         """For each peer whose difference was logged, when the next one may be logged."""
-        self._encode_at: Usec | None = None
-        """When the computation of the next checksum begins or continues; None until the next entry."""
         self._earliest = Usec(0)
         """When the next checksum of an idle log may begin."""
-        self._compare_at: Usec | None = None
-        """When this node's new checksum is compared with those that arrived before it."""
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When tick() is due."""
-        return sooner(self._encode_at, self._compare_at)
 
     @property
     def warnings(self) -> list[str]:
@@ -127,7 +118,8 @@ class Replica:
                 f"{view.level}; {_UPGRADE}"
             )
         before, self._applied = self._applied, state.applied
-        self._encoder, self._encode_at = SnapshotEncoder(), max(Usec(view.now + IDLE_USEC), self._earliest)
+        self._encoder = SnapshotEncoder()
+        view.timers.set(self, max(Usec(view.now + IDLE_USEC), self._earliest), self._encode)
         for peer in [peer for peer in self._differing if peer not in state.nodes]:
             del self._differing[peer]
         if entry is None:
@@ -142,17 +134,13 @@ class Replica:
         elif view.is_registered and -state.applied % BUSY_ENTRIES <= len(state.rows) // ROWS_MAX:
             self._ahead.prepare(state, ROWS_MAX)
 
-    def tick(self) -> None:
-        """Compare the last checksum, or encode the next rows of a new one. May raise DivergedError."""
-        if self._compare_at is not None and self._compare_at <= self._view.now:
-            self._compare_at = None
-            self._compare()
-        elif self._encoder.prepare(self._view.state, ROWS_MAX):
-            self._encode_at = None
+    def _encode(self) -> None:
+        """Encode the next rows of a new checksum, and publish it after the last."""
+        if self._encoder.prepare(self._view.state, ROWS_MAX):
             self._earliest = Usec(self._view.now + ROW_USEC * len(self._view.state.rows))
             self._publish()
         else:
-            self._encode_at = Usec(self._view.now + SLICE_USEC)
+            self._view.timers.set(self, Usec(self._view.now + SLICE_USEC), self._encode)
 
     def connected(self, peer: NodeName) -> None:
         """Send the last checksum on a new stream, and forget that of the peer's earlier agent."""
@@ -182,7 +170,7 @@ class Replica:
         for peer in view.connected if view.parent is None else [view.parent]:
             view.outbox.send(peer, own)
         # Compare in a later step. A step that raises sends nothing, so no peer could report the difference.
-        self._compare_at = Usec(view.now + SLICE_USEC)
+        view.timers.set((self, "compare"), Usec(view.now + SLICE_USEC), self._compare)
 
     def _compare(self) -> None:
         own = self._checksums.get(self._view.me)

@@ -41,12 +41,6 @@ class RoleRequests:
         self._propose = propose
         self._waiting: Final[dict[int, tuple[RoleRequest, Usec]]] = {}
         """The committed request of each client, with the time at which its wait ends."""
-        self._check_at = Usec(0)
-
-    @property
-    def deadline(self) -> Usec | None:
-        """The time of the next check; None if no client waits."""
-        return self._check_at if self._waiting else None
 
     def handle(self, client: int, request: RoleRequest) -> None:
         """Handle a request. REFUSED changes nothing; after TIMEOUT, the role is set but not in effect."""
@@ -97,15 +91,14 @@ class RoleRequests:
     def _committed(self, client: int, request: RoleRequest) -> None:
         if self._log_core.voters:
             self._waiting[client] = (request, Usec(self._view.now + WAIT_USEC))
-            self._check_at = self._view.now
+            self._view.timers.set(self, self._view.now, self._check_voters)
         else:
             text = "With Log=etcd no node votes; the role only affects the choice of the parents."
             self._reply(client, ExitStatus.SUCCESS, text + self._rights_note(request))
 
-    def tick(self) -> None:
+    def _check_voters(self) -> None:
         """Reply to the clients whose role has taken effect, or whose wait has ended."""
         view, voters = self._view, self._log_core.voters
-        self._check_at = Usec(view.now + CHECK_USEC)
         wanted = choose_voters(view.state.nodes, voters, minimum=voters_min(view.state.properties))
         is_settled = {*voters} == {name for name in wanted if name in voters or self._is_online(name)}
         listed = ", ".join(voters)
@@ -125,6 +118,8 @@ class RoleRequests:
                     "changes them when it can; see: synodctl list-nodes"
                 )
                 self._reply(client, ExitStatus.TIMEOUT, text)
+        if self._waiting:
+            view.timers.set(self, Usec(view.now + CHECK_USEC), self._check_voters)
 
     def _rights_note(self, request: RoleRequest) -> str:
         row = self._view.state.nodes.get(request.node)

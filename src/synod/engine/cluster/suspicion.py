@@ -106,21 +106,19 @@ class Suspicions:
             case events.PeerRoundTrip(peer=peer, span=span):
                 self._round_trips[peer] = span
             case events.NodeStalled():
-                self._unreliable_until = Usec(self._view.now + UNRELIABLE_USEC)
+                self._distrust()
             case events.OwnLinkChanged(is_up=is_up):
                 self._is_link_up = is_up
-                self._unreliable_until = Usec(self._view.now + UNRELIABLE_USEC)
+                self._distrust()
+
+    def _distrust(self) -> None:
+        self._unreliable_until = Usec(self._view.now + UNRELIABLE_USEC)
+        self._view.timers.set(self, self._unreliable_until if self._is_link_up else None)
 
     def forget(self, peer: NodeName) -> None:
         """Forget a former member. A later member with the same name is another node."""
         for known in (self._suspicions, self._probe_answered_at, self._facts, self._round_trips):
             known.pop(peer, None)
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When this node's observations become reliable again; None if they are, or if its link is down."""
-        until = self._unreliable_until
-        return until if self._is_link_up and until > self._view.now else None
 
     @property
     def is_unreliable(self) -> bool:

@@ -39,6 +39,11 @@ class Budget:
         self._resume_at = Usec(0)
 
     @property
+    def has_postponed(self) -> bool:
+        """Whether any unit waits for a later step."""
+        return bool(self._postponed)
+
+    @property
     def deadline(self) -> Usec | None:
         """When the next slice is due; None if no unit is postponed."""
         return self._resume_at if self._postponed else None
@@ -47,7 +52,10 @@ class Budget:
         """Renew the budget."""
         self._left, self._admitted = self._units_max, {}
 
-    def tick(self) -> None:
+    def _schedule(self) -> None:
+        self._view.timers.set(self, self._resume_at if self._postponed else None, self._resume)
+
+    def _resume(self) -> None:
         """Resume the next slice. It leaves the step's budget to the units that follow from it."""
         self._resume_at = Usec(self._view.now + PAUSE_USEC)
         self._admitted = dict.fromkeys(islice(self._postponed, self._units_max))
@@ -56,6 +64,7 @@ class Budget:
                 self._view.outbox.enqueue([unit])
             else:
                 self._dependents[unit] = None
+        self._schedule()
 
     @property
     def has_dependents(self) -> bool:
@@ -90,4 +99,5 @@ class Budget:
             found[unit] = self._admitted[unit] = None
             if are_changed or not was_changed:
                 self._postponed.pop(unit, None)
+        self._schedule()
         return found

@@ -85,13 +85,6 @@ class Proposals:
         self._now = now
 
     @property
-    def deadline(self) -> Usec | None:
-        """When the next proposal is retried or times out; None if none is pending."""
-        if not self._pending:
-            return None
-        return min(min(proposal.retry_at, proposal.deadline) for proposal in self._pending.values())
-
-    @property
     def is_idle(self) -> bool:
         """Whether no proposal is pending."""
         return not self._pending
@@ -116,6 +109,7 @@ class Proposals:
             self._now,
         )
         self._send(self._sequence, proposal)
+        self._schedule(self._sequence, proposal)
         return self._sequence
 
     def ensure(
@@ -146,7 +140,7 @@ class Proposals:
 
     def withdraw(self, number: int) -> None:
         """Stop retrying a pending proposal and settle it as unknown. It may be in the log already."""
-        self._pending.pop(number).settled(None)
+        self._take(number).settled(None)
 
     def withdraw_keyed(self, key: Hashable) -> None:
         """Withdraw the proposals from ensure() with this key, or with a tuple that begins with it."""
@@ -162,31 +156,41 @@ class Proposals:
         """Settle the last proposal of a unit's desired state as refused, if it is an unsent stop."""
         number, desired = self._desired.get(unit, (0, None))
         if desired is Desired.STOPPED and number in self._pending and not self._pending[number].was_sent:
-            self._pending.pop(number).settled(Change(refusal="the unit was started again"))
+            self._take(number).settled(Change(refusal="the unit was started again"))
 
     def settle(self, req: ReqId | None, change: Change | None) -> None:
         """Settle the proposal of an applied entry, if it is this node's. ``change`` is None if unknown."""
-        if req is not None and (req.client, req.boot) == (self._client, self._boot):
-            proposal = self._pending.pop(req.seq, None)
-            if proposal is not None:
-                if change is not None and not change.refusal:
-                    self.latency.add(self._now - proposal.proposed_at)
-                proposal.settled(change)
-
-    def tick(self) -> None:
-        """Retry the proposals that are due for a retry, and settle those that have timed out."""
-        for sequence, proposal in list(self._pending.items()):
-            if proposal.deadline <= self._now:
-                del self._pending[sequence]
-                proposal.settled(proposal.refusal)
-            elif proposal.retry_at <= self._now:
-                proposal.retry_at = Usec(self._now + RETRY_USEC)
-                self._send(sequence, proposal)
+        is_own = req is not None and (req.client, req.boot) == (self._client, self._boot)
+        if req is not None and is_own and req.seq in self._pending:
+            proposal = self._take(req.seq)
+            if change is not None and not change.refusal:
+                self.latency.add(self._now - proposal.proposed_at)
+            proposal.settled(change)
 
     def retry_all(self) -> None:
         """Retry all proposals at the next tick, because there is a new leader."""
-        for proposal in self._pending.values():
+        for sequence, proposal in self._pending.items():
             proposal.retry_at = self._now
+            self._schedule(sequence, proposal)
+
+    def _schedule(self, sequence: int, proposal: _Pending) -> None:
+        self._view.timers.set((self, sequence), min(proposal.retry_at, proposal.deadline), self._retry)
+
+    def _take(self, sequence: int) -> _Pending:
+        self._view.timers.set((self, sequence), None)
+        return self._pending.pop(sequence)
+
+    def _retry(self) -> None:
+        """Retry or time out all proposals that are due, so that they keep their order after a late tick."""
+        for sequence, proposal in list(self._pending.items()):
+            if sequence not in self._pending:
+                continue  # withdrawn by the callback of an earlier one
+            if proposal.deadline <= self._now:
+                self._take(sequence).settled(proposal.refusal)
+            elif proposal.retry_at <= self._now:
+                proposal.retry_at = Usec(self._now + RETRY_USEC)
+                self._send(sequence, proposal)
+                self._schedule(sequence, proposal)
 
     def _send(self, sequence: int, proposal: _Pending) -> None:
         view, right = self._view, required(proposal.command, self._client)

@@ -7,13 +7,18 @@ own. Every timer causes a step that reconciles the node, so a timer without an a
 The lease and the watchdog compute their deadlines instead, because a stale timer would be unsafe there.
 """
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterable
 from heapq import heapify, heappop, heappush
 from typing import Final, NamedTuple
 
 from synod.base.usec import Usec
 
 Action = Callable[[], object]
+
+
+def first_after(now: Usec, moments: Iterable[Usec | None]) -> Usec | None:
+    """Return the first moment that has not come yet, or None."""
+    return min([moment for moment in moments if moment is not None and moment > now], default=None)
 
 
 class _Timer(NamedTuple):

@@ -52,6 +52,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.suspicion import Event as GossipEvent
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
+from synod.engine.context.timers import first_after
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.fence_need import blocks_a_start
@@ -138,8 +139,6 @@ class FailureDetector:
         self._losses: dict[NodeName, _Loss] = {}
         self._peers_of: dict[NodeName, dict[NodeName, None]] = {}
         """The nodes to which each peer is connected. A peer that has not reported yet has no entry."""
-        self._proposed: dict[NodeName, int] = {}
-        """The nodes that are proposed as lost, each with the number of the proposal."""
         self._declared: dict[NodeName, None] = {}
         """The nodes that this node has declared lost, and has not reached since."""
         self._reached: dict[NodeName, None] = {}
@@ -149,23 +148,6 @@ class FailureDetector:
         self._scan: _Scan | None = None
         self._isolated_until = Usec(-RESET_USEC)
         """When this node last got a stream while it had none, or had none to a majority of the voters."""
-
-    @property
-    def deadline(self) -> Usec | None:
-        """The next time at which a node may become lost or fenced; None unless this node is the leader."""
-        if not self._view.is_leading:
-            return None
-        deadlines, nodes = [self._current_scan().until, *self._fencing.deadline], self._view.state.nodes
-        for name in self._losses:
-            if name in nodes and nodes[name].state is NodeState.ONLINE:
-                deadlines += self.deadlines(name)
-        deadlines += map(self._reconnected_by, self._current_scan().nodes)
-        deadlines += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
-        first: Usec | None = None
-        for moment in deadlines:
-            if moment is not None and moment > self._view.now:
-                first = sooner(first, moment)
-        return first
 
     @property
     def missing(self) -> list[NodeName]:
@@ -191,9 +173,8 @@ class FailureDetector:
     def deadlines(self, name: NodeName) -> list[Usec]:
         """Return the times at which loss_reason() or is_gone() may change for a disconnected node."""
         loss = self._loss(name)
-        deadlines = [loss.reported_at, loss.missed_at, self._waited_at(name, loss)]
-        deadlines += [self.lost_not_before(name), self._reconnected_by(name)]
-        return deadlines if self._suspicions.deadline is None else [*deadlines, self._suspicions.deadline]
+        waits = self._waited_at(name, loss), self.lost_not_before(name), self._reconnected_by(name)
+        return [loss.reported_at, loss.missed_at, *waits]
 
     def was_reached(self, name: NodeName) -> bool:
         """Return whether this agent has ever been in contact with a node."""
@@ -301,11 +282,13 @@ class FailureDetector:
         """Withdraw the proposals that declare nodes lost: this former leader may have been isolated."""
         self._scan = None
         self._declared.clear()
-        for number in list(self._proposed.values()):
-            self._proposals.withdraw(number)
+        self._proposals.withdraw_keyed(self)
+        self._view.timers.set(self, None)
 
     def reconcile(self) -> None:
         """On the leader: declare nodes lost, and propose the proofs that need no switching."""
+        if not self._view.is_leading:
+            return
         for name in dict.fromkeys(self.missing):
             row = self._view.state.nodes.get(name)
             if row is None or (name == self._view.me and row.newcomer is None):
@@ -318,10 +301,25 @@ class FailureDetector:
                 self._prove(name, row)
             elif row.state is NodeState.UNATTENDED and row.boot:
                 self._fencing.poll_power(row)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        """Set the timer to the next time at which a node may become lost or fenced."""
+        view, scan = self._view, self._current_scan()
+        moments = [self._reconnected_by(name) for name in scan.nodes]
+        moments += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
+        for name in self._losses:
+            if name in view.state.nodes and view.state.nodes[name].state is NodeState.ONLINE:
+                moments += self.deadlines(name)
+        view.timers.set(self, first_after(view.now, [scan.until, *moments]))
 
     def _check_alive(self, name: NodeName, row: NodeRow) -> None:
         reason = self._reason(name, row)
-        if not reason or name in self._proposed or (self._reaches_few and self._offer(name)):
+        if (
+            not reason
+            or self._proposals.is_pending((self, name))
+            or (self._reaches_few and self._offer(name))
+        ):
             return
         self._view.outbox.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
         # An earlier proposal that was withdrawn may still be committed. `since` makes the log refuse this
@@ -330,7 +328,7 @@ class FailureDetector:
         command = SetNode(node=name, state=NodeState.LOST, since=row.since)
         if not self._view.is_in_contact(name):
             self._declared[name] = None
-        self._proposed[name] = self._proposals.put(command, lambda _: self._proposed.pop(name, None))
+        self._proposals.ensure((self, name), command)
 
     @property
     def _reaches_few(self) -> bool:

@@ -20,6 +20,7 @@ from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.authorization import Authorization
 from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.timers import first_after
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence_need import awaits_power_off, fencers_of, is_back, is_device_needed
 from synod.engine.fencing.silence import Silences
@@ -143,8 +144,6 @@ class Fencing:
         """The receiver, the action and ``pause_passed`` of each request that has no result yet."""
         self._running: dict[int, _Running] = {}
         self._withdrawn: dict[int, None] = {}
-        self._proposed: dict[NodeName, None] = {}
-        """The nodes for which a proof is proposed."""
         self._proved_off: dict[NodeName, str] = {}
         """The nodes that were proved to be off and have not connected since; a device's proof has a boot."""
         self._manual: dict[NodeName, Callable[[NodeName, FenceDone], None]] = {}
@@ -155,22 +154,20 @@ class Fencing:
         """The last such request for each node, unless it has failed."""
         self._count = 0
 
-    @property
-    def deadline(self) -> list[Usec]:
-        """The times at which a request times out or is retried."""
+    def schedule(self) -> None:
+        """Set the timer to the next timeout or retry of a request, or to the verdict on one that is held.
+
+        Call this in every step, after the last request was sent.
+        """
         moments = [poll.next_at for poll in self._polls.values()]
         for attempt in self._attempts.values():
             moments += [attempt.next_at, *attempt.retry_at.values()]
             moments += [order.until for order in (attempt.order, *attempt.queries.values()) if order]
-        return moments
-
-    @property
-    def held_until(self) -> list[Usec]:
-        """The times at which a confirmation that is held back may become a proof or a failure."""
-        moments = [held.until for held in self._held]
         for held in self._held:
-            moments += self._silences.deadline(held.result.target, held.result.silence_usec)
-        return moments
+            moments.append(held.until)
+            if (since := self._silences.missing_since(held.result.target)) is not None:
+                moments.append(Usec(since + held.result.silence_usec))
+        self._view.timers.set(self, first_after(self._view.now, moments) if moments else None)
 
     # The side of the node that decides
 
@@ -255,7 +252,7 @@ class Fencing:
     def poll_power(self, row: NodeRow) -> None:
         """Ask the devices of an unattended node in turn whether it is off, with RETRY_USEC before each."""
         view, name = self._view, row.name
-        if view.state.is_paused or view.is_in_contact(name) or name in self._proposed:
+        if view.state.is_paused or view.is_in_contact(name) or self.is_proposed(name):
             return
         poll = self._polls.setdefault(name, _Attempt(next_at=Usec(view.now + RETRY_USEC)))
         if poll.next_at > view.now:
@@ -441,9 +438,8 @@ class Fencing:
 
     def proved(self, name: NodeName, row: NodeRow, proof: Proof, text: str, disk: str = "") -> None:
         """Propose the entry which records that a node's incarnation runs nothing any more."""
-        if name in self._proposed:
+        if self.is_proposed(name):
             return
-        self._proposed[name] = None
         if self._view.state.reach(row, proof, disk).is_partial:
             message = f"'{name}' loses the units for which this is a proof: {text}."
             self._view.outbox.report(MessageId.NODE_LOST, PRIORITY_NOTICE, message)
@@ -452,11 +448,11 @@ class Fencing:
         fenced = Fenced(
             node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since, disk=disk
         )
-        self._proposals.put(fenced, lambda _: self._proposed.pop(name, None))
+        self._proposals.ensure((self, name), fenced)
 
     def is_proposed(self, name: NodeName) -> bool:
         """Whether a proof for a node waits for its commit."""
-        return name in self._proposed
+        return self._proposals.is_pending((self, name))
 
     def forget(self, name: NodeName) -> None:
         """Stop fencing a node that has connected again."""

@@ -65,13 +65,6 @@ class _Operation:
     confirmation: tuple[NodeName, FenceDone, Usec] | None = None
     """The node whose device has confirmed, its message, and the time of its arrival."""
 
-    @property
-    def deadline(self) -> Usec | None:
-        """The end of the wait for the device, or for the commit of its confirmation."""
-        if self.confirmation is not None:
-            return Usec(self.confirmation[2] + LEADER_USEC)
-        return None if self.order is None else self.order.until
-
 
 class ManualFencing:
     """Passes the requests of local clients to the leader, and executes requests while this node leads."""
@@ -87,21 +80,19 @@ class ManualFencing:
         self._calls: dict[int, _Call] = {}
         self._operations: dict[NodeName, _Operation] = {}
 
-    @property
-    def deadline(self) -> Usec | None:
-        """The next time at which reconcile() has work; None without a request."""
-        if not self._calls and not self._operations:
-            return None
-        moments = [operation.deadline for operation in self._operations.values()]
-        moments += [call.until for call in self._calls.values()]
-        return min((moment for moment in moments if moment is not None), default=None)
-
     def reconcile(self) -> None:
         """Continue the requests after a result, a commit, a timeout or the loss of a stream."""
         for operation in list(self._operations.values()):
             self._advance(operation)
         for call in list(self._calls.values()):
             self._pass_on(call)
+        moments = [call.until for call in self._calls.values()]
+        for operation in self._operations.values():
+            if operation.confirmation is not None:
+                moments.append(Usec(operation.confirmation[2] + LEADER_USEC))
+            elif operation.order is not None:
+                moments.append(operation.order.until)
+        self._view.timers.set(self, min(moments) if moments else None)
 
     def _reaches(self, node: NodeName) -> bool:
         return node == self._view.me or self._view.is_in_contact(node)

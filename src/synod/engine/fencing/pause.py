@@ -20,7 +20,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply, ShowStatus
 from synod.model.commands import ConfirmPause, NodeState
-from synod.model.state import Change, ClusterState
+from synod.model.state import ClusterState
 
 CONFIRM_USEC: Final = Usec(30 * USEC_PER_SEC)
 """How long ``pause`` waits for the confirmations: with the default lease, a dead node is fenced by then."""
@@ -49,15 +49,8 @@ class PauseControl:
         self._view = view
         self._proposals = proposals
         self._may_watchdog_fire = may_watchdog_fire
-        self._is_confirming = False
         self._clients: Final[dict[int, Usec]] = {}
         """The clients of ``pause``, each with the time at which its wait ends."""
-        self._progress_at: Usec | None = None
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When a client gets a status line or its wait ends; None if no client waits."""
-        return (self._progress_at or min(self._clients.values())) if self._clients else None
 
     def committed(self, client: int) -> None:
         """Continue with a client whose Pause entry has just been applied.
@@ -68,7 +61,7 @@ class PauseControl:
         view, state = self._view, self._view.state
         if state.is_paused:
             self._clients[client] = Usec(view.now + CONFIRM_USEC)
-            self._progress_at = Usec(view.now + PROGRESS_USEC)
+            view.timers.set(self, Usec(view.now + PROGRESS_USEC), self._report_missing)
             return
         notes = (
             f"'{name}' cannot be reached, and its units do not start elsewhere until it is fenced. If it is "
@@ -93,9 +86,8 @@ class PauseControl:
                 note = f"The cluster is paused, but these lost nodes may not know that: {lost}."
                 self._reply(client, ExitStatus.SUCCESS, note if lost else "")
 
-    def tick(self) -> None:
+    def _report_missing(self) -> None:
         """Tell the clients which nodes have not confirmed the pause."""
-        self._progress_at = None
         names = ", ".join(unconfirmed(self._view.state))
         for client, until in list(self._clients.items()):
             if until > self._view.now:
@@ -106,6 +98,7 @@ class PauseControl:
                 "still stop units or reset a node; see 'synodctl status', then repeat this command"
             )
             self._reply(client, ExitStatus.TIMEOUT, text)
+        self._view.timers.set(self, min(self._clients.values(), default=None), self._report_missing)
 
     def _confirm(self) -> None:
         view = self._view
@@ -118,16 +111,12 @@ class PauseControl:
         self._propose()
 
     def _propose(self) -> None:
-        view, index = self._view, self._view.state.pause_index
-
-        def settled(_: Change | None) -> None:
-            self._is_confirming = False
-
-        # A closed log would refuse the entry again and again.
-        if not (self._is_confirming or view.state.successor):
-            self._is_confirming = True
-            self._proposals.put(ConfirmPause(node=view.me, index=index), settled)
+        view = self._view
+        if not view.state.successor:  # a closed log would refuse the entry again and again
+            self._proposals.ensure(self, ConfirmPause(node=view.me, index=view.state.pause_index))
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
         self._clients.pop(client, None)
+        if not self._clients:
+            self._view.timers.set(self, None)
         self._view.outbox.put(Reply(client=client, status=status, text=text))

@@ -48,9 +48,9 @@ class Silences:
         if missing != self._missing:
             self._missing, self._missed_at = missing, self._view.now
 
-    def deadline(self, name: NodeName, length: int) -> list[Usec]:
-        """Return when the partner's silence has a length. The leader learns more only from its rounds."""
-        return [Usec(self._missed_at + length)] if name == self._missing else []
+    def missing_since(self, name: NodeName) -> Usec | None:
+        """Return since when a node is the disconnected partner, or None. A leader needs its rounds."""
+        return self._missed_at if name == self._missing else None
 
     def pause_passed(self, name: NodeName) -> int | None:
         """Return the index of the last resume, or 0; None while a pause may keep a node running."""

@@ -27,6 +27,7 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.timers import first_after
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.failure_detector import RESET_USEC, FailureDetector
 from synod.engine.fencing.fence import RETRY_USEC, DeviceAnswer, Fencing
@@ -68,19 +69,6 @@ class SwitchOff:
         self._watched: dict[NodeName, None] = {}
         """The nodes whose last verdict was not SPARE."""
 
-    @property
-    def deadline(self) -> Usec | None:
-        """The next time at which a verdict may change, or a request times out; None if there is none."""
-        moments = self._fencing.held_until
-        if self._watched:
-            moments += self._fencing.deadline
-        for name in self._watched:
-            if not self._view.is_in_contact(name) and name != self._view.me:
-                moments += self._detector.deadlines(name)
-            if (answer := self._fencing.answer(name)) is not None:
-                moments += [self._not_before(name, answer), self._rebooted_by(name, answer)]
-        return min((moment for moment in moments if moment > self._view.now), default=None)
-
     def reconcile(self) -> None:
         """Query the devices of the missing nodes, and switch off those whose waits have ended."""
         view, partner = self._view, self._tiebreak.partner
@@ -102,6 +90,19 @@ class SwitchOff:
         for name in before:
             if name not in self._watched:
                 self._fencing.end_attempt(name)
+        self._fencing.schedule()
+        if before or self._watched:
+            self._schedule()
+
+    def _schedule(self) -> None:
+        """Set the timer to the next time at which a verdict may change."""
+        view, moments = self._view, list[Usec]()
+        for name in self._watched:
+            if not view.is_in_contact(name) and name != view.me:
+                moments += self._detector.deadlines(name)
+            if (answer := self._fencing.answer(name)) is not None:
+                moments += [self._not_before(name, answer), self._rebooted_by(name, answer)]
+        view.timers.set(self, first_after(view.now, moments))
 
     def verdict(self, row: NodeRow) -> Verdict:
         """Return what may be done about a node now; see the table above."""

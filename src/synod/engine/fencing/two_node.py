@@ -67,7 +67,7 @@ class TieBreak:
         self._proposals = proposals
         self._lease = lease
         self._fencing = fencing
-        self._has_partner = self._is_boot_reported = self._is_resigning = False
+        self._has_partner = self._is_boot_reported = False
         self._noted: tuple[int, tuple[NodeName, ...]] = 0, ()
         self._reported: NodeName | None = None
         """The partner that was reported to the log as off. The log needs no further input."""
@@ -175,12 +175,7 @@ class TieBreak:
     def _resign(self) -> None:
         """Declare this node lost before its reset, so that the partner becomes the only voter."""
         view = self._view
-
-        def settled(_: object) -> None:
-            self._is_resigning = False
-
-        if view.has_partner and view.is_current and self._lease.is_abandoned and not self._is_resigning:
-            self._is_resigning, since = True, view.state.nodes[view.me].since
-            self._proposals.put(
-                SetNode(node=view.me, state=NodeState.LOST, boot=view.boot, since=since), settled
-            )
+        if view.has_partner and view.is_current and self._lease.is_abandoned:
+            since = view.state.nodes[view.me].since
+            command = SetNode(node=view.me, state=NodeState.LOST, boot=view.boot, since=since)
+            self._proposals.ensure(self, command)

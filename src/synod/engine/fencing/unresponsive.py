@@ -19,7 +19,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence_need import fencers_of
 from synod.engine.protocol.events import ManagerChecked
-from synod.model.commands import Command, NodeState, ReportManager, SetNode
+from synod.model.commands import NodeState, ReportManager, SetNode
 from synod.planner.whatif.operations import taken_over
 
 REPORT_USEC: Final = Usec(15 * USEC_PER_SEC)
@@ -50,26 +50,26 @@ class UnresponsiveManager:
         self._have_others_quorum = have_others_quorum
         self._last = ManagerChecked(is_answering=True)
         self._silent_since = Usec(0)
-        self._is_unresponsive = self._is_proposing = False
-        self.deadline: Usec | None = None
-        """The time of the next check; None while PID 1 answers."""
+        self._is_unresponsive = False
 
     def checked(self, event: ManagerChecked) -> None:
         """Record a change in whether and how PID 1 answers."""
         if event.is_answering:
-            self.deadline, self._is_unresponsive = None, False
+            self._is_unresponsive = False
+            self._view.timers.set(self, None)
         elif self._last.is_answering:
-            self._silent_since, self.deadline = self._view.now, Usec(self._view.now + CHECK_USEC)
+            self._silent_since = self._view.now
+            self._view.timers.set(self, Usec(self._view.now + CHECK_USEC), self._check)
         self._last = event
 
-    def tick(self) -> None:
+    def _check(self) -> None:
         """Act on the length of the silence."""
-        view = self._view
-        self.deadline, silence = Usec(view.now + CHECK_USEC), view.now - self._silent_since
+        view, silence = self._view, self._view.now - self._silent_since
+        view.timers.set(self, Usec(view.now + CHECK_USEC), self._check)
         if silence >= REPORT_USEC and not self._is_unresponsive:
             self._is_unresponsive = True
             self._report("The cluster cannot start, stop or recover units on this node.")
-        if view.is_current and not self._is_proposing:
+        if view.is_current and not self._proposals.is_pending(self):
             is_due = silence >= (RELOAD_USEC if self._last.is_reloading else YIELD_USEC)
             view.set_yielding(is_yielding=is_due and self._is_useful())
             if view.is_yielding:
@@ -82,13 +82,12 @@ class UnresponsiveManager:
         view = self._view
         if view.is_yielding and not (self._is_unresponsive and self._can_be_proved()):
             view.set_yielding(is_yielding=False)
-        if self._is_proposing or not view.is_current:
+        if self._proposals.is_pending(self) or not view.is_current:
             return
         row, lacks_bus = view.state.nodes[view.me], not self._last.has_bus
         if (row.is_unresponsive, row.lacks_bus) != (self._is_unresponsive, lacks_bus):
-            self._propose(
-                ReportManager(node=view.me, is_unresponsive=self._is_unresponsive, lacks_bus=lacks_bus)
-            )
+            report = ReportManager(node=view.me, is_unresponsive=self._is_unresponsive, lacks_bus=lacks_bus)
+            self._proposals.ensure(self, report)
 
     def _can_be_proved(self) -> bool:
         """Whether the watchdog or a fence device will end this node once it is lost."""
@@ -120,16 +119,10 @@ class UnresponsiveManager:
             self._departure.shutdown.end_with_lease()
         else:
             since = view.state.nodes[view.me].since
-            self._propose(SetNode(node=view.me, state=NodeState.LOST, boot=view.boot, since=since))
+            command = SetNode(node=view.me, state=NodeState.LOST, boot=view.boot, since=since)
+            self._proposals.ensure(self, command)
 
     def _report(self, consequence: str) -> None:
         seconds = (self._view.now - self._silent_since) // USEC_PER_SEC
         text = f"PID 1 has not answered for {seconds} s. {consequence}"
         self._view.outbox.report(MessageId.MANAGER_UNRESPONSIVE, PRIORITY_ERROR, text)
-
-    def _propose(self, command: Command) -> None:
-        def settled(_: object) -> None:
-            self._is_proposing = False
-
-        self._is_proposing = True
-        self._proposals.put(command, settled)

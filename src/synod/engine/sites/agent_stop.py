@@ -36,12 +36,6 @@ class AgentStop:
         self._departure = departure
         self._clients: Final[dict[int, Usec]] = {}
         self._stopped: list[UnitName] = []
-        self._check_at = Usec(0)
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When the timeout of synod.service is extended again."""
-        return self._check_at if self._clients else None
 
     def handle(self, client: int, *, is_final: bool) -> None:
         """Reply when the agent may exit. ``is_final`` is False for a restart, which stops no unit."""
@@ -52,12 +46,12 @@ class AgentStop:
             return
         view.set_agent_ending()
         self._stopped += view.ticket_deadlines
-        self._clients[client], self._check_at = Usec(view.now + LEAVE_USEC), view.now
+        self._clients[client] = Usec(view.now + LEAVE_USEC)
+        view.timers.set(self, view.now, self._extend)
 
-    def tick(self) -> None:
+    def _extend(self) -> None:
         """Extend the timeout of synod.service, or give up."""
         view = self._view
-        self._check_at = Usec(view.now + CHECK_USEC)
         for client, until in list(self._clients.items()):
             if until > view.now:
                 view.outbox.put(Extend(client=client, span=EXTENSION_USEC))
@@ -68,12 +62,15 @@ class AgentStop:
                 continue
             text = f"{', '.join(view.ticket_deadlines)} did not stop: the watchdog will reset this node"
             view.outbox.put(Reply(client=client, status=ExitStatus.FAILURE, text=text))
+        if self._clients:
+            view.timers.set(self, Usec(view.now + CHECK_USEC), self._extend)
 
     def reconcile(self) -> None:
         """Continue when the units are down. Call this before the departure is reconciled."""
         view = self._view
         if not view.is_agent_ending or view.ticket_deadlines or self._is_handing_over():
             return
+        view.timers.set(self, None)
         while self._clients:
             self._departure.stop_agent(self._clients.popitem()[0])
         node = view.state.nodes.get(view.me)

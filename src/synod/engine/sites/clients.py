@@ -57,11 +57,6 @@ class SiteClients:
         self._proposals = proposals
         self._waiters: dict[int, _Waiter] = {}
 
-    @property
-    def deadline(self) -> Usec | None:
-        """The time at which reconcile() must be called."""
-        return min(waiter.deadline for waiter in self._waiters.values()) if self._waiters else None
-
     def is_local(self, request: TicketRequest) -> bool:
         """Whether this cluster decides a request alone. Any other request goes to handle_ticket()."""
         name = request.ticket
@@ -160,6 +155,9 @@ class SiteClients:
                 del self._waiters[client]
                 status, text = result or (ExitStatus.OUTCOME_UNKNOWN, UNKNOWN)
                 self._reply(client, status, text)
+        self._view.timers.set(
+            self, min([waiter.deadline for waiter in self._waiters.values()], default=None)
+        )
 
     def _result(self, waiter: _Waiter) -> tuple[ExitStatus, str] | None:
         table, request, answer = self._view.state.sites, waiter.request, waiter.answer

@@ -13,7 +13,7 @@ from typing import Final
 from synod.base.codec import MalformedError
 from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
 from synod.base.transitions import Transitions
-from synod.base.usec import Usec, sooner
+from synod.base.usec import sooner
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.events import SiteLinkLost, SiteReceived
@@ -93,12 +93,6 @@ class SiteOwner:
         self._proposal: int | None = None
         self._requests: list[tuple[int, Requested]] = []
 
-    @property
-    def deadline(self) -> Usec | None:
-        """The time at which reconcile() must be called."""
-        run = self._run
-        return sooner(run.links.deadline, sooner(run.member.deadline, run.holding.deadline)) if run else None
-
     def handle(self, event: SiteReceived | SiteLinkLost) -> None:
         """Queue the event of a link for the member, or drop it if this node does not run the member."""
         if (run := self._run) is None:
@@ -135,11 +129,16 @@ class SiteOwner:
                 text = f"This site cannot read the ticket registry ({error}); upgrade Synod here."
                 view.outbox.report(MessageId.REGISTRY_UNREADABLE, PRIORITY_ERROR, text)
                 self._stop(OwnerInput.UNREADABLE)
+        if (run := self._run) is not None:
+            view.timers.set(
+                self, sooner(run.links.deadline, sooner(run.member.deadline, run.holding.deadline))
+            )
 
     def _stop(self, cause: OwnerInput) -> None:
         if self._state is not OwnerState.IDLE:
             self._state = OWNER_TRANSITIONS.next(self._state, cause)
             proposal, self._proposal, self._run, self._requests = self._proposal, None, None, []
+            self._view.timers.set(self, None)
             if proposal is not None:
                 self._proposals.withdraw(proposal)
 

@@ -5,11 +5,10 @@ A reply needs no confirmation of the leadership. It states a promise of the tick
 if a deposed leader repeats it.
 """
 
-from functools import partial
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.usec import Usec, sooner
+from synod.base.usec import Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import TicketLeaseReply, TicketLeaseRequest
@@ -33,9 +32,6 @@ class Tenures:
         self._confirmed: dict[str, tuple[int, Usec]] = {}
         self._silent_since: dict[_Use, Usec] = {}
         """For each user that is not online: a time since which this leader has not answered it."""
-        self._removing: dict[_Use, int] = {}
-        self.deadline: Usec | None = None
-        """When the ticket lease of a silent user has certainly ended."""
 
     def confirm(self, ticket: str, tenure: int, until: Usec) -> None:
         """Record that this site's tenure does not expire before ``until``, on this node's clock."""
@@ -46,38 +42,34 @@ class Tenures:
         """Return the reply to a node's request; None if it gets no lease."""
         view, name = self._view, request.ticket
         tenure, until = self._confirmed.get(name, (0, view.now))
-        is_user = node in view.state.tickets.get(name, Ticket()).users and (name, node) not in self._removing
-        if not (view.is_leading and is_user) or until <= view.now:
+        is_user = node in view.state.tickets.get(name, Ticket()).users
+        is_removing = self._proposals.is_pending((self, name, node))
+        if not (view.is_leading and is_user) or is_removing or until <= view.now:
             return None
         self._silent_since.pop((name, node), None)
         return TicketLeaseReply(request=request, tenure=tenure, remaining_usec=until - view.now)
 
-    def tick(self) -> None:
-        """Remove the users whose leases have ended."""
-        self.reconcile()
-
     def reconcile(self) -> None:
         """Propose to remove each absent user whose units are proved to be down."""
         view, before = self._view, self._silent_since
-        self._silent_since, self.deadline = {}, None
+        self._silent_since = {}
+        view.timers.set(self, None)
         if not view.is_leading:
-            for number in list(self._removing.values()):
-                self._proposals.withdraw(number)  # another leader may renew the lease
+            self._proposals.withdraw_keyed(self)  # another leader may renew the lease
             return
         for use in [(name, node) for name, ticket in view.state.tickets.items() for node in ticket.users]:
             row = view.state.nodes.get(use[1])
-            if use in self._removing or (row is not None and row.state is NodeState.ONLINE):
+            if self._proposals.is_pending((self, *use)) or (
+                row is not None and row.state is NodeState.ONLINE
+            ):
                 continue
             self._silent_since[use] = before.get(use, view.now)
             proved_at = self._proved_at(use)
-            if proved_at is None or proved_at > view.now:
-                self.deadline = sooner(self.deadline, proved_at)
-                continue
-            command = UseTicket(ticket=use[0], node=use[1], is_used=False, since=row.since if row else 0)
-            self._removing[use] = self._proposals.put(command, partial(self._settled, use))
-
-    def _settled(self, use: _Use, _: object) -> None:
-        del self._removing[use]
+            if proved_at is not None and proved_at > view.now:
+                view.timers.at_latest(self, proved_at)
+            elif proved_at is not None:
+                command = UseTicket(ticket=use[0], node=use[1], is_used=False, since=row.since if row else 0)
+                self._proposals.ensure((self, *use), command)
 
     def _proved_at(self, use: _Use) -> Usec | None:
         """Return when an absent user runs no unit of the ticket; None if time proves nothing."""

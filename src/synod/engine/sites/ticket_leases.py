@@ -7,7 +7,6 @@ network or in a parent can only shorten the lease.
 """
 
 from collections.abc import Callable, Container
-from functools import partial
 from typing import Final
 
 from synod.base.ids import NodeName
@@ -39,9 +38,6 @@ class TicketLeases:
         self._proposals = proposals
         self._tenures = tenures
         self._leader = leader
-        self._proposed: dict[str, None] = {}
-        self._is_declining = False
-        """Whether a DeclineTicket is proposed."""
         self._renewed: dict[str, tuple[int, int]] = {}
         """For each ticket: the tenure, and the time from which its expiry counts."""
         self._ask_at: dict[str, Usec] = {}
@@ -59,7 +55,8 @@ class TicketLeases:
 
     def is_user(self, name: str) -> bool:
         """Whether the log lists this node as a user of a ticket, and this agent is not about to end that."""
-        return self._view.me in self._view.state.tickets[name].users and name not in self._proposed
+        is_listed = self._view.me in self._view.state.tickets[name].users
+        return is_listed and not self._proposals.is_pending((self, name))
 
     def earliest(self, names: list[str]) -> SavedDeadline | None:
         """Return the earliest times of these tickets' leases; None unless all are below the stop age."""
@@ -88,22 +85,14 @@ class TicketLeases:
                 self._ask_at.pop(name, None)
                 self._asked.pop(name, None)
             is_due = name not in needed if is_used else name in needed and not ticket.missing_verbs
-            if is_due and may_propose and row and row.boot == view.boot and name not in self._proposed:
-                self._proposed[name] = None
+            if is_due and may_propose and row and row.boot == view.boot:
                 command = UseTicket(ticket=name, node=view.me, is_used=not is_used, since=row.since)
                 # No timeout: the end of a use must not be committed after a gate has opened again.
-                self._proposals.put(command, partial(self._settled, name), timeout_usec=FOR_EVER)
+                self._proposals.ensure((self, name), command, timeout_usec=FOR_EVER)
             is_outdated = ticket.expiry_usec and self.is_unable != (view.me in ticket.declined_by)
-            if is_outdated and may_propose and view.is_current and not self._is_declining:
-                self._is_declining = True
+            if is_outdated and may_propose and view.is_current:
                 decline = DeclineTicket(ticket=name, node=view.me, is_declined=self.is_unable)
-                self._proposals.put(decline, self._decline_settled)
-
-    def _decline_settled(self, _: object) -> None:
-        self._is_declining = False
-
-    def _settled(self, name: str, _: object) -> None:
-        del self._proposed[name]
+                self._proposals.ensure(self, decline)
 
     def tick(self) -> None:
         """Send the requests that are due."""

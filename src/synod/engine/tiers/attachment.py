@@ -199,14 +199,6 @@ class Attachment:
         """The peers to which this node wants PARENT streams."""
         return tuple(name for name in [self._view.parent, *self._dialed, self._fallback] if name is not None)
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When reconcile() must be called."""
-        if self._monitor is None or self._state is AttachmentState.REPLACING:
-            return self._dial_at
-        next_at = self._reconsider_at if self._state is AttachmentState.ATTACHED else self._dial_at
-        return sooner(next_at, self._monitor.fails_at)
-
     def receive(self, peer: NodeName, status: ParentStatus) -> None:
         """Record the status of the parent or of a candidate."""
         if status.is_external != self._log.is_external:
@@ -252,6 +244,7 @@ class Attachment:
                 view.outbox.report(MessageId.PARENT_CHANGED, PRIORITY_INFO, text)
                 self._set_parent(None, None)
                 self._end_search(AttachmentInput.ENTERED_MESH)
+                view.timers.set(self, None)
             return
         if self._state is AttachmentState.NO_CHILD:
             self._search(AttachmentInput.BECAME_CHILD)
@@ -262,6 +255,10 @@ class Attachment:
                 break
         if self._dial_at is not None and self._dial_at <= view.now:
             self._dial_next()
+        next_at = self._reconsider_at if self._state is AttachmentState.ATTACHED else self._dial_at
+        if self._monitor is not None and self._state is not AttachmentState.REPLACING:
+            next_at = sooner(next_at, self._monitor.fails_at)
+        view.timers.set(self, next_at)
 
     def _check_parent(self) -> None:
         parent, monitor, now = self._view.parent, self._monitor, self._view.now

@@ -89,11 +89,6 @@ class Children:
         self._announced_boot = ""
         """The incarnation of this node whose exports the children have; "" until it has read its units."""
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When reconcile() must be called."""
-        return sooner(self._timer.deadline, sooner(self._status_at, self._publish_at))
-
     # The streams of children
 
     def connected(self, peer: NodeName) -> None:
@@ -198,6 +193,7 @@ class Children:
         has_work = bool(self._for_mesh or self._for_children)
         if self._timer.take(view.now, len(self._attached), has_work=has_work):
             self.flush()
+        view.timers.set(self, sooner(self._timer.deadline, sooner(self._status_at, self._publish_at)))
 
     def flush(self) -> None:
         """Send the queued changes now. A barrier or its reply must not overtake them."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.streams import StreamKind
-from synod.base.usec import Usec, sooner
+from synod.base.usec import Usec
 from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.components import Components
 from synod.engine.context.view import NodeView
@@ -77,14 +77,10 @@ class Tiers:
         """What the present parent was last told."""
         self._announced_boot = ""
         """The incarnation whose exports the present parent has."""
+        self.deadline: Final[Usec | None] = None
+        """Always None: the parts set their own timers."""
         readiness.observe(self._published)
         view.outbox.share_router(self._route)
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When reconcile() must be called."""
-        as_parent = sooner(self.children.deadline, sooner(self.leases.deadline, self.stalls.deadline))
-        return sooner(self.attachment.deadline, as_parent)
 
     def reconcile(self) -> None:
         """Adapt the streams to the mesh, and send what is due. Called when a step has no other work."""

@@ -9,7 +9,7 @@ sending. So every delay in the parent makes the lease older, and nothing in a re
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_MSEC, Usec, sooner
+from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import UNANSWERED_MAX, Lease
 from synod.engine.protocol.messages import LeaseReply, LeaseRequest
@@ -29,8 +29,8 @@ class LeaseBatches:
         self._collected: dict[NodeName, LeaseRequest] = {}
         self._sent: dict[int, dict[NodeName, LeaseRequest]] = {}
         self._nonce = 0
-        self.deadline: Usec | None = None
-        """When the collected requests are sent."""
+        self.deadline: Final[Usec | None] = None
+        """Always None: the batch has a timer."""
 
     def receive_request(self, child: NodeName, message: LeaseRequest) -> None:
         """Add a child's request to the next batch. The leader answers its own children itself."""
@@ -39,7 +39,7 @@ class LeaseBatches:
             return
         self._collected[child] = message
         wait = COLLECT_USEC if message.can_wait else URGENT_USEC
-        self.deadline = sooner(self.deadline, Usec(self._view.now + wait))
+        self._view.timers.at_latest(self, Usec(self._view.now + wait))
 
     def forget(self, child: NodeName) -> None:
         """Drop the requests of a child whose stream has ended: its next agent may use the same nonces."""
@@ -49,10 +49,11 @@ class LeaseBatches:
 
     def reconcile(self) -> None:
         """Send the batch if it is due. Without a leader it is dropped; children renew for a new leader."""
-        if self.deadline is None or self.deadline > self._view.now:
+        if not self._collected or (self._view.timers.at(self) or 0) > self._view.now:
             return
-        batch, self._collected, self.deadline = self._collected, {}, None
-        if batch and self._lease.leader is not None and not self._view.is_leading:
+        self._view.timers.set(self, None)
+        batch, self._collected = self._collected, {}
+        if self._lease.leader is not None and not self._view.is_leading:
             self._nonce += 1
             self._sent[self._nonce] = batch
             if len(self._sent) > UNANSWERED_MAX * max(len(self._view.children), 1):

@@ -28,11 +28,6 @@ class Stalls:
         self._shown_until: dict[NodeName, Usec] = {}
         self._published = ""
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When reconcile() must be called."""
-        return min(self._shown_until.values()) if self._shown_until else None
-
     def disconnect(self, child: NodeName) -> None:
         """Close the stream of a child, which then attaches again and resumes at its position."""
         outbox, reason = self._view.outbox, "it does not keep up with the log"
@@ -47,6 +42,7 @@ class Stalls:
         if not self._shown_until:
             return
         self._shown_until = {name: end for name, end in self._shown_until.items() if end > self._view.now}
+        self._view.timers.set(self, min(self._shown_until.values(), default=None))
         if (names := " ".join(self._shown_until)) != self._published:
             self._published = names
             self._view.outbox.put(PublishFact(name=STALLED, value=names))
