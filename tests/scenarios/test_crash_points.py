@@ -16,7 +16,7 @@ from synod.base.ids import Epoch, NodeName
 from synod.engine.protocol.effects import Effect, Send, SetWatchdog
 from synod.engine.protocol.events import Event
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
-from synod.engine.units.exclusive_state import restore_runs
+from synod.engine.units.instance import restore_grants
 from synod.model.commands import Desired, Release, StopReason
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.spec import UnitSpec
@@ -424,8 +424,8 @@ def test_a_saved_state_from_another_node_gives_back_no_grant() -> None:
     """Two instances may have one epoch."""
     ending = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=StopReason.FAILED)
     saved_states = {u("db"): SavedExclusiveRun(release=ending)}
-    assert restore_runs(NodeName("a"), {}, saved_states)[u("db")].exit_report == ending
-    assert restore_runs(NodeName("b"), {}, saved_states) == {}
+    assert restore_grants(NodeName("a"), {}, saved_states)[u("db")].exit_report == ending
+    assert restore_grants(NodeName("b"), {}, saved_states) == {}
 
 
 def test_a_oneshot_that_completed_without_an_agent_is_not_repeated() -> None:
@@ -572,4 +572,4 @@ def test_a_start_that_finds_no_lease_under_a_new_agent_is_made_again(msec: int) 
 
 
 def test_an_open_gate_without_a_grant_asks_no_watchdog_of_the_next_agent() -> None:
-    assert list(restore_runs(NodeName("a"), {u("db"): Epoch(7), u("web"): Epoch(0)}, {})) == [u("db")]
+    assert list(restore_grants(NodeName("a"), {u("db"): Epoch(7), u("web"): Epoch(0)}, {})) == [u("db")]

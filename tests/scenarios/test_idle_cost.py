@@ -85,9 +85,7 @@ def shortened_steps(monkeypatch: pytest.MonkeyPatch) -> list[events.Event]:
 
     def step(node: Node, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         effects = inner(node, event, now)
-        has_waiters = (
-            node._components.start_requests.deadline is not None
-        )  # waiters are rechecked by the clock
+        has_waiters = bool(node.requested_units)  # waiters are rechecked by the clock
         if events.is_for_the_log(event) and not has_waiters:
             checked.append(event)
             assert inner(node, events.ClientGone(client=0), now) == (), event

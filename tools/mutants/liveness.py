@@ -17,10 +17,11 @@ from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.floating.contacts import Contacts
 from synod.engine.floating.controller import FloatingUnits
 from synod.engine.floating.election import Election
-from synod.engine.jobs.stop import StopRequests
-from synod.engine.units.exclusive import ExclusiveController
-from synod.engine.units.instance_recovery import InstanceRecovery
+from synod.engine.jobs.intents import Intents
+from synod.engine.units.exclusive import GrantPermit
+from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.outages import Outages
+from synod.engine.units.retries import Retries
 from synod.model import desired_states
 from synod.model.commands import Desired, SetDesired
 from synod.model.obstacles import Obstacle, Rule
@@ -44,7 +45,7 @@ def stays_on_a_node_that_fails_its_check(patch: Patch) -> None:
 
 @breaks("start")
 def starts_nothing(patch: Patch) -> None:
-    patch.setattr(ExclusiveController, "_start", lambda self, unit, grant, run: None)
+    patch.setattr(GrantPermit, "_start", lambda self, instance, grant: None)
 
 
 @breaks("start")
@@ -92,7 +93,7 @@ def starts_stopped_providers(patch: Patch) -> None:
 
 @breaks("recovery")
 def takes_a_clean_exit_for_the_end(patch: Patch) -> None:
-    patch.setattr("synod.engine.units.losses.is_batch", lambda view, unit: True)
+    patch.setattr("synod.engine.units.endings.is_batch", lambda view, unit: True)
 
 
 @breaks("recovery")
@@ -112,17 +113,17 @@ def retries_in_place_without_a_pause(patch: Patch) -> None:
 
 @breaks("recovery")
 def recovers_no_instance_of_a_per_node_unit(patch: Patch) -> None:
-    patch.setattr(InstanceRecovery, "reconcile", lambda self, unit, *, is_wanted: False)
+    patch.setattr(Retries, "recovers", lambda self, instance, end: False)
 
 
 @breaks("recovery")
 def ignores_failed_health_checks(patch: Patch) -> None:
-    patch.setattr(ExclusiveController, "fail", lambda self, unit, reason: None)
+    patch.setattr(LifeCycle, "fail", lambda self, unit, reason: None)
 
 
 @breaks("6.1")
 def takes_no_stop_for_a_request(patch: Patch) -> None:
-    patch.setattr(StopRequests, "_may_request_stop", lambda self, unit: False)
+    patch.setattr(Intents, "may_request_stop", lambda self, unit: False)
 
 
 @breaks("6.4")

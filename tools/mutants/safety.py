@@ -23,7 +23,7 @@ from synod.engine.fencing.lease import Lease, LeaseTiming
 from synod.engine.fencing.two_node import TieBreak
 from synod.engine.fencing.watchdog import WatchdogControl
 from synod.engine.jobs.desired_state import BootRequests
-from synod.engine.jobs.stop import StopRequests
+from synod.engine.jobs.intents import Intents
 from synod.engine.protocol.effects import SetTicketWatchdog, SetWatchdog
 from synod.engine.protocol.events import FenceReported
 from synod.engine.protocol.messages import LeaseReply
@@ -31,7 +31,7 @@ from synod.engine.sites.confirmation import Confirmation
 from synod.engine.sites.deadman import Deadman
 from synod.engine.sites.holding import Holding
 from synod.engine.tiers.lease_batches import LeaseBatches
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.exclusive import GrantPermit
 from synod.engine.units.gates import StartLocks
 from synod.log.protocol.effects import Persist
 from synod.log.raft.replication import Replication
@@ -354,7 +354,7 @@ def boots_over_what_was_said(patch: Patch) -> None:
 
 @breaks("6.4")
 def takes_every_stop_for_a_request(patch: Patch) -> None:
-    patch.setattr(StopRequests, "_may_request_stop", lambda self, unit: True)
+    patch.setattr(Intents, "may_request_stop", lambda self, unit: True)
     patch.setattr(StopCauses, "at_arrival", lambda self, request: StopCause.USER)
 
 
@@ -452,4 +452,4 @@ def leaves_the_data_behind(patch: Patch) -> None:
 
 @breaks("3.19")
 def restarts_what_it_has_released(patch: Patch) -> None:
-    patch.setattr(ExclusiveController, "_may_be_released", lambda self, unit, run: False)
+    patch.setattr(GrantPermit, "_may_be_released", lambda self, instance: False)

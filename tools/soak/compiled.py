@@ -33,7 +33,12 @@ The last two would gain little: NodeMap has an interpreted base class, and the o
 """
 
 IMPLEMENTATIONS: Final = {
-    "synod.engine.fencing.watchdog.ExclusiveUnits": ["synod.engine.units.exclusive.ExclusiveController"],
+    "synod.engine.fencing.watchdog.ExclusiveUnits": ["synod.engine.units.exclusive.GrantPermit"],
+    "synod.engine.units.life_cycle.Permit": [
+        "synod.engine.floating.members.Members",
+        "synod.engine.units.exclusive.GrantPermit",
+        "synod.engine.units.per_node.NodePermit",
+    ],
     "synod.log.protocol.interface.Backend": ["synod.log.raft.machine.Raft"],
     "synod.log.protocol.interface.LogCore": [
         "synod.log.raft.machine.Raft",

@@ -25,7 +25,7 @@ Start reading at node.py. docs/glossary.md defines the other terms, and ARCHITEC
 stop and the loss of a node through the modules.
 
 - node: handles an event, and then reconciles until no work or no budget is left.
-- components: builds the components, and lists their timers.
+- components: builds the components.
 - request_router, peer_router, unit_router: pass local requests, the messages of peers and the states of
   units to the components.
 - administration: the commands of an administrator.

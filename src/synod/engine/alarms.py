@@ -8,7 +8,7 @@ earlier agent raised it, or if its cause ended while there was no agent or no qu
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.stop_failure import StopFailures
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.spec_drift import SpecDrift
 from synod.model.commands import Alarm, AlarmKind, ClearAlarm, Desired
 
@@ -22,26 +22,21 @@ class LocalAlarms:
         proposals: Proposals,
         stop_failures: StopFailures,
         drift: SpecDrift,
-        exclusive: ExclusiveController,
+        life: LifeCycle,
     ) -> None:
         self._view = view
         self._proposals = proposals
         self._stop_failures = stop_failures
         self._drift = drift
-        self._exclusive = exclusive
-        self._proposed: dict[int, None] = {}
+        self._life = life
 
     def reconcile(self) -> None:
         """Check the alarms, unless the replicated state or the local units are not known yet."""
         view = self._view
         if view.state.alarms and view.is_current and view.are_units_read:
             for index, alarm in view.state.alarms:
-                if alarm.node == view.me and index not in self._proposed and self._is_cured(alarm):
-                    self._clear(index)
-
-    def _clear(self, index: int) -> None:
-        self._proposed[index] = None
-        self._proposals.put(ClearAlarm(node=self._view.me, index=index), lambda _: self._proposed.pop(index))
+                if alarm.node == view.me and self._is_cured(alarm):
+                    self._proposals.ensure((self, index), ClearAlarm(node=view.me, index=index))
 
     def _is_cured(self, alarm: Alarm) -> bool:
         view, unit = self._view, alarm.unit
@@ -51,7 +46,7 @@ class LocalAlarms:
             case AlarmKind.FILE_ERROR:
                 return self._drift.is_cured(alarm)
             case AlarmKind.UNHEALTHY if view.is_exclusive(unit):
-                return not self._exclusive.is_lost(unit)
+                return not self._life.has_fault(unit)
             case AlarmKind.UNHEALTHY:
                 is_back = view.observed(unit).is_up and not view.jobs.is_own_stop(unit)
                 return is_back or unit not in view.specs or view.row(unit).desired is Desired.STOPPED

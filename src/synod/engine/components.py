@@ -6,7 +6,6 @@ their dependencies. Components call each other directly. node.py passes events t
 reconcile() methods, which compare the current state with the desired state and act on the difference.
 """
 
-from collections.abc import Callable
 from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
@@ -54,6 +53,7 @@ from synod.engine.floating.contacts import Contacts
 from synod.engine.floating.controller import FloatingUnits
 from synod.engine.floating.members import Members
 from synod.engine.inhibitors import DelayExpiry
+from synod.engine.jobs.intents import Intents
 from synod.engine.jobs.move import MoveReplies
 from synod.engine.jobs.prefetch import Prefetch
 from synod.engine.jobs.rolling import RollingRestarts
@@ -61,7 +61,6 @@ from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.locks import Locks
-from synod.engine.node_timers import node_timers
 from synod.engine.sites.agent_stop import AgentStop
 from synod.engine.sites.clients import SiteClients
 from synod.engine.sites.confirmation import Confirmation
@@ -74,17 +73,19 @@ from synod.engine.units.controllers import Controllers
 from synod.engine.units.data import LocalData
 from synod.engine.units.disks import LocalDisks
 from synod.engine.units.elections import Elections
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.exclusive import GrantPermit
 from synod.engine.units.fail_counts import FailCounts
-from synod.engine.units.gates import Gates, StartLocks
+from synod.engine.units.gates import Gates
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.job_notes import JobNotes
 from synod.engine.units.late import LateInstances
+from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.node_checks import NodeChecks
 from synod.engine.units.on_exit import ExitReporter
 from synod.engine.units.outages import Outages
-from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.per_node import NodePermit
 from synod.engine.units.reporter import Reporter
+from synod.engine.units.retries import Retries
 from synod.engine.units.rogue import RogueInstances
 from synod.engine.units.spec_drift import SpecDrift
 from synod.engine.units.timers import MissedRuns
@@ -94,11 +95,14 @@ from synod.planner.units.plan import granted_nodes
 
 
 class Timed(Protocol):
-    """A component with a timer."""
+    """A component that computes its deadline from its state."""
 
     @property
     def deadline(self) -> Usec | None:
         """The time at which the component has work; None if no timer is running."""
+
+    def tick(self) -> None:
+        """Do that work."""
 
 
 class Components:
@@ -135,54 +139,68 @@ class Components:
         self.stop_causes: Final = StopCauses(view, self.readiness, self.barriers, saved)
         self.start_check: Final = StartCheck(view, self.readiness, self.barriers, self.stop_causes)
         restart_deps = RestartDependencies(view, self.readiness, self.barriers, self.proposals)
-        self._publisher = publisher = Publisher(view, self.readiness, self.barriers, restart_deps)
+        publisher = Publisher(view, self.readiness, self.barriers, restart_deps)
         self.mirrors: Final = Mirrors(view, self.readiness, publisher, self.barriers, up_files, saved)
 
         # Local units
         self.drift: Final = SpecDrift(view, self.proposals)
         self.late: Final = LateInstances(view, self.proposals)
-        self.rogues: Final = RogueInstances(view, self.proposals, self.late)
-        gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
+        self.stops: Final = self.barriers.stops
+        self.rogues: Final = RogueInstances(view, self.stops, self.proposals, self.late)
+        gates = Gates(view, self.proposals, open_gates)
         self.fail_counts: Final = FailCounts(view, self.proposals)
-        self.per_node: Final = PerNodeController(
-            view, gates, self.barriers, self.stop_causes, self.start_check, saved, self.fail_counts
-        )
-        self.exclusive: Final = ExclusiveController(
+        self.retries: Final = Retries(view, self.fail_counts)
+        self.life: Final = LifeCycle(view, gates, self.stops, self.barriers, self.proposals, saved)
+        self.per_node: Final = NodePermit(
             view,
+            self.life,
+            gates,
+            self.stops,
+            self.barriers,
+            self.stop_causes,
+            self.start_check,
+            saved,
+            self.retries,
+        )
+        self.exclusive: Final = GrantPermit(
+            view,
+            self.life,
             gates,
             self.per_node,
             self.barriers,
             self.start_check,
             self.proposals,
             self.rogues,
-            start_locks,
-            open_gates,
             saved,
             self.fail_counts,
+            self.retries,
         )
         self.controllers: Final = Controllers(
-            view, self.exclusive, self.per_node, publisher, self.barriers, self.start_check, saved
+            view, self.life, self.exclusive, self.per_node, publisher, self.barriers, self.start_check, saved
         )
         self.exit_reporter: Final = ExitReporter(view, self.proposals, saved)
         self.job_notes: Final = JobNotes(view, self.proposals, self.per_node)
         self.health: Final = HealthFailures(
-            view, self.exclusive, self.per_node, self.exit_reporter, self.proposals, self.job_notes
+            view, self.life, self.exit_reporter, self.proposals, self.job_notes
         )
         self.node_checks: Final = NodeChecks(view, self.proposals)
         self.outages: Final = Outages(view, self.readiness, self.start_check)
         self.elections: Final = Elections(view, self.per_node)
-        self.missed_runs: Final = MissedRuns(view, self.proposals, self.per_node.wanted_at_boot)
+        self.missed_runs: Final = MissedRuns(view, self.proposals, self.per_node.start_later)
         self.provider_starts: Final = ProviderStarts(
             view, self.proposals, lambda: (*self.per_node.pending, *self.barriers.stopped_by)
         )
         self.rechecks: Final = Rechecks(view, self.start_check)
 
         # Jobs
+        intents = Intents(view, self.life, self.stop_causes, self.proposals, saved)
         self.start_requests: Final = StartRequests(
             view,
             self.readiness,
             self.start_check,
             self.stop_causes,
+            self.life,
+            intents,
             self.exclusive,
             self.per_node,
             self.mirrors,
@@ -191,7 +209,14 @@ class Components:
             saved,
         )
         self.pending_starts: Final = PendingStarts(
-            view, self.barriers, self.stop_causes, self.controllers, self.proposals, saved
+            view,
+            self.barriers,
+            self.stop_causes,
+            self.controllers,
+            self.retries,
+            intents,
+            self.proposals,
+            saved,
         )
         self.stop_requests: Final = StopRequests(
             view,
@@ -200,7 +225,8 @@ class Components:
             self.controllers,
             self.proposals,
             saved,
-            self.start_requests.restarts,
+            self.life,
+            intents,
             self.exit_reporter,
             self.pending_starts,
             restart_deps,
@@ -214,13 +240,14 @@ class Components:
         # Floating units
         members = Members(
             view,
+            self.life,
             gates,
             self.barriers,
             self.readiness,
             self.start_check,
-            self.per_node.recovery,
+            self.retries,
             self.node_checks,
-            self.stop_requests.may_be_stopped,
+            self.proposals,
         )
         contacts = Contacts(view, self.suspicions.has_answered_probe)
         self.floating: Final = FloatingUnits(
@@ -235,20 +262,24 @@ class Components:
         self.lease_need: Final = LeaseNeed(view, self.lease, lambda: log_core.quorate)
         self.anchors: Final = Anchors(view, self.proposals, saved)
         self.watchdog: Final = WatchdogControl(
-            view, self.lease, self.lease_need, self.exclusive, watchdog_deadline
+            view, self.stops, self.lease, self.lease_need, self.exclusive, watchdog_deadline
         )
         self.pause: Final = PauseControl(view, self.proposals, lambda: self.watchdog.may_fire)
         self.stop_failures: Final = StopFailures(
-            view, self.lease, self.watchdog.forced_stops.freezing, self.proposals, lambda: log_core.voters
+            view,
+            self.stops,
+            self.lease,
+            self.watchdog.forced_stops.freezing,
+            self.proposals,
+            lambda: log_core.voters,
         )
-        self.alarms: Final = LocalAlarms(
-            view, self.proposals, self.stop_failures, self.drift, self.exclusive
-        )
-        self.data: Final = LocalData(view, self.proposals, self.start_check, self.exclusive)
+        self.alarms: Final = LocalAlarms(view, self.proposals, self.stop_failures, self.drift, self.life)
+        self.data: Final = LocalData(view, self.proposals, self.start_check, self.life)
         self.disks: Final = LocalDisks(
             view,
             self.proposals,
             self.start_check,
+            self.life,
             self.exclusive,
             self.per_node,
             self.health,
@@ -256,6 +287,7 @@ class Components:
         )
         self.departure: Final = Departure(
             view,
+            self.stops,
             self.proposals,
             hand_over=log.hand_over,
             voters=lambda: log_core.electors,
@@ -311,7 +343,7 @@ class Components:
         self.tiebreak: Final = TieBreak(view, log, self.proposals, self.lease, self.fencing)
         self.switch_off: Final = SwitchOff(view, self.failure_detector, self.tiebreak, self.fencing)
         self.delays: Final = DelayExpiry(view, self.proposals)
-        self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
+        self.leader_tasks: Final = LeaderTasks(view, self.proposals, log)
         self.planning: Final = Planning(view, self.proposals, placed, units_max)
 
         # Requests of administrators
@@ -333,62 +365,30 @@ class Components:
         )
         self.site_clients: Final = SiteClients(view, self.proposals)
 
-        self._timers: Final[tuple[tuple[Timed, Callable[[], None] | None], ...]] = (
-            *node_timers(self, log_core, log),
-            (self.barriers, self.barriers.tick),
-            (self.mirrors, self.mirrors.tick),
-            (self.rechecks, self.rechecks.tick),
-            (self.start_requests, self.start_requests.tick),
-            (self.moves, self.moves.tick),
-            (self.stop_requests, self.stop_requests.tick),
-            (self.remote_jobs, self.remote_jobs.tick),
-            (self.remote_jobs.health_waits, self.remote_jobs.health_waits.reconcile),
-            (self.job_notes, self.job_notes.tick),
-            (self.stop_failures, self.stop_failures.tick),
-            (self.stop_failures.proofs, self.stop_failures.proofs.tick),
-            (self.disks, self.disks.tick),
-            (self.per_node.recovery, self.per_node.recovery.tick),
-            (self.exclusive.in_place, self.exclusive.in_place.tick),
-            (self.missed_runs, self.missed_runs.tick),
-            (self.lease, self.lease.tick),
-            (self.pending_starts, self.pending_starts.tick),
-            (self.watchdog.forced_stops, self.watchdog.forced_stops.tick),
-            (self.watchdog.forced_stops.freezing, self.watchdog.forced_stops.freezing.tick),
-            (self.deadman, self.deadman.tick),
-            (self.elections, None),
-            (self.node_checks, None),
-            (self.floating, None),
-            (self.provider_starts, None),
+        self._computed: Final[tuple[Timed, ...]] = (
+            self.ticket_leases,
+            self.lease,
+            self.watchdog.forced_stops,
+            self.deadman,
         )
-        """Each component with a timer, and what to call at its deadline.
-
-        With None, the component only needs a step at that time, which calls its reconcile().
-        """
+        """The components for which a stale timer would be unsafe. All others use ``view.timers``."""
 
     @property
     def deadline(self) -> Usec | None:
-        """The earliest deadline of any component."""
+        """The earliest of the computed deadlines."""
         first: Usec | None = None
-        for component, _ in self._timers:
+        for component in self._computed:
             if (deadline := component.deadline) is not None:
                 first = sooner(first, deadline)
         return first
 
     def discard(self, unit: UnitName) -> None:
         """Drop what the components know of a forgotten template instance."""
-        for one in (
-            self._saved,
-            self.proposals,
-            self._publisher,
-            self.mirrors,
-            self.stop_requests,
-            self.reporter,
-            self.per_node,
-        ):
-            one.discard(unit)
+        self._saved.discard(unit)
+        self.proposals.discard(unit)
 
     def tick(self, now: Usec) -> None:
         """Run the timers of each component whose deadline has passed."""
-        for component, tick in self._timers:
-            if tick is not None and (deadline := component.deadline) is not None and deadline <= now:
-                tick()
+        for component in self._computed:
+            if (deadline := component.deadline) is not None and deadline <= now:
+                component.tick()

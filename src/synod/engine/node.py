@@ -49,7 +49,7 @@ from synod.engine.protocol.effects import Effect, LogClosed
 from synod.engine.protocol.messages import LeaseReply
 from synod.engine.request_router import route_request
 from synod.engine.unit_router import UnitRouter
-from synod.engine.units.exclusive_state import RunState
+from synod.engine.units.instance import RunState
 from synod.engine.units.outages import Outages
 from synod.engine.units.reset import reset_local_units
 from synod.log.protocol import events as log_events
@@ -157,7 +157,7 @@ class Node:
         self._peer_router = PeerRouter(self.view, self._components, self._log, members or {})
         self.tiers: Final = self._peer_router.tiers
         self._components_deadline: Usec | None = Usec(0)
-        """The earliest deadline of the components, as of the last step that reconciled them."""
+        """The earliest computed deadline of the components, as of the last step that reconciled them."""
 
     @property
     def readiness(self) -> Readiness:
@@ -303,17 +303,16 @@ class Node:
         self.view.set_time(now)
         self._components.proposals.set_time(now)
         self._components.budget.begin_step()
-        self._was_complete = self._components.reporter.is_complete
+        self._was_complete = self._components.reporter.observations.is_complete
         deadline = self._own_deadline
         is_early = deadline is None or now < deadline
         self._handle(event)
         is_minor = events.is_for_the_log(event) or (self.view.is_child and events.is_about_a_peer(event))
         if is_early and is_minor and not self._log.drive(self):
-            self._components_deadline = sooner(self._components_deadline, self.tiers.leases.deadline)
             return self.view.outbox.take()
         for _ in range(ROUNDS_MAX):
             if not self._advance():
-                self._components_deadline = sooner(self._components.deadline, self.tiers.deadline)
+                self._components_deadline = self._components.deadline
                 return self.view.outbox.take()
         raise AssertionError(f"the step has not converged after {ROUNDS_MAX} rounds")
 
@@ -368,7 +367,7 @@ class Node:
                 if isinstance(event, events.NodeStalled):
                     components.floating.contacts.stalled()
             case events.DevicesLoaded():
-                components.reporter.set_devices(event)
+                components.reporter.devices.load(event)
             case events.DisksSeen():
                 components.disks.handle(event, is_quorate=self.log_core.quorate)
             case events.DataSeen():
@@ -389,11 +388,11 @@ class Node:
             case events.MembershipRefused():
                 components.floating.set_refused(is_refused=event.is_refused)
             case events.HardwareRead():
-                components.reporter.set_hardware(event)
+                components.reporter.registration.note_hardware(event)
             case events.ManagerChecked():
                 components.unresponsive.checked(event)
             case events.JobsListed():
-                components.departure.set_other_jobs(has_others=event.has_others)
+                components.departure.shutdown.note_other_jobs(has_others=event.has_others)
             case events.Forged(text=text):
                 components.rogues.forged(text)
             case events.CopyRefused(node=node, address=address):
@@ -409,7 +408,7 @@ class Node:
                 components.mirrors.boot_over()
                 components.start_requests.boot_over()
             case events.ShutdownBegun(is_rescue=is_rescue):
-                components.departure.shutdown_begun(is_rescue=is_rescue)
+                components.departure.shutdown.begin(is_rescue=is_rescue)
             case events.RequestReceived(client=client, request=request):
                 route_request(self.view, components, client, request, quorum_problem=self.quorum_problem)
             case events.ClientGone(client=client):
@@ -482,7 +481,7 @@ class Node:
             for unit in around:
                 components.controllers.reconcile(unit)
                 components.rechecks.reconcile(unit)
-                components.reporter.note_waiting(unit)
+                components.reporter.observations.note_waiting(unit)
             for unit in touched:
                 components.drift.reconcile(unit)
                 components.missed_runs.note(unit)
@@ -491,7 +490,7 @@ class Node:
                 components.job_notes.reconcile(unit)
                 # Only after the controller has had its turn is it known that a unit stays down.
                 if components.per_node.is_handled(unit):
-                    components.reporter.stays_down(unit)
+                    components.reporter.observations.stays_down(unit)
         elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
             for unit in around:
                 components.exclusive.stop_for_lease(unit)
@@ -550,19 +549,19 @@ class Node:
         components.watchdog.reconcile()
         components.anchors.propose()
         # After the watchdog, which must be disarmed before the agent exits.
-        components.departure.reconcile_agent_stop()
+        components.departure.agent_exit.reconcile()
         # After the watchdog: like a gate, a lock is granted and revoked by the state of the lease.
         components.locks.reconcile()
         components.tenures.reconcile()
         # After the watchdog, which must be disarmed before a new incarnation begins.
         if components.watchdog.recover_from_fencing():
-            components.reporter.register_again()
+            components.reporter.registration.register_again()
             self._peer_router.greet_again()
         # After both: the reporter announces the watchdog once that is safe, and registers the incarnation.
         components.reporter.reconcile()
         # After the reporter, whose registration stays pending.
         if not self.view.is_registered and components.tiebreak.has_final_state:
-            components.reporter.end_replay()
+            components.reporter.registration.end_replay()
             components.peers.replayed()
         # After the watchdog, which must be disarmed before a pause is confirmed.
         components.pause.reconcile()
@@ -611,7 +610,7 @@ class Node:
         components.replica.state_changed((command, change))
         components.lease_need.note_locks()
         self._compaction.applied(command, change)
-        components.reporter.applied(command, change)
+        components.reporter.annotations.applied(command, change)
         self.view.outbox.enqueue((*change.units, *testers))
         for unit in change.units:
             components.start_requests.grace.note_entry(unit)
@@ -641,7 +640,7 @@ class Node:
         """Perform the local action of a command that does more than change the replicated state."""
         if isinstance(command, ResetFailed):
             reset_local_units(self.view, change.units)
-            self._components.per_node.recovery.reset(command.units or None)
+            self._components.retries.reset(command.units or None)
             self._components.job_notes.reset(command.units)
         elif isinstance(command, AskRegistry) and not change.refusal:
             self._components.site.asked(command)
@@ -656,7 +655,7 @@ class Node:
         elif isinstance(command, SetNode) and not change.refusal:
             self._components.failure_detector.applied(command)
             if command.state is NodeState.ONLINE and command.has_watchdog is None:  # an agent has started
-                self._components.per_node.recovery.reset()
+                self._components.retries.reset()
         elif isinstance(command, Fenced) and not change.refusal and self.view.is_registered:
             self._count_fencing(command)
 
@@ -683,12 +682,12 @@ class Node:
         view.set_has_log()
         self._log.level_changed()
         if not (view.is_shutting_down or view.is_leaving):
-            components.reporter.register_again()
+            components.reporter.registration.register_again()
         self.log_core.avoids_leading = view.is_witness
         components.replica.state_changed()
         components.lease_need.note_locks()
         self._compaction.installed(snapshot)
-        components.reporter.compare_again()
+        components.reporter.annotations.compare_again()
         for unit in view.state.rows:
             components.start_requests.grace.note_entry(unit)
         components.peers.reconcile()

@@ -96,12 +96,12 @@ def route_request(  # noqa: C901 (a table, one case per kind)
         case MountBusy():
             components.stop_failures.busy_mounts.handle(client, request)
         case LeaveForShutdown():
-            components.departure.shut_down(client)
+            components.departure.shutdown.handle(client)
         case StopAgent():
             components.agent_stop.handle(client, is_final=request.is_final)
         case Leave():
             is_forced = request.is_forced and not is_quorate
-            components.departure.leave(client, is_forced=is_forced, is_trial=request.is_trial)
+            components.departure.leaving.handle(client, is_forced=is_forced, is_trial=request.is_trial)
         case InitRequest():
             administration.init_cluster(client, request)
         case ConfirmOff() if administration.may_break_tie(request):

@@ -52,10 +52,10 @@ class UnitRouter:
                 now = {spec.unit: spec for spec in specs}
                 changed = self._changed(event, now)
                 self._view.set_specs(now, errors)
-                components.reporter.specs_loaded()
+                components.reporter.annotations.specs_loaded()
                 self._view.set_triggers(event.triggers)
                 components.fail_counts.forget(event.edited)
-                components.per_node.recovery.reset(event.edited)
+                components.retries.reset(event.edited)
                 for seen in units:
                     self._observe(seen)
                 self._view.set_units_read()
@@ -72,7 +72,7 @@ class UnitRouter:
     def discard_forgotten(self) -> None:
         """Free the memory and the files of the instances that have lost their rows and their annotations."""
         view = self._view
-        is_reconciled = view.is_current and view.are_units_read and self._components.budget.deadline is None
+        is_reconciled = view.is_current and view.are_units_read and not self._components.budget.has_postponed
         for unit in list(self._removed) if is_reconciled else ():
             if unit in view.state.rows:
                 del self._removed[unit]
@@ -106,7 +106,7 @@ class UnitRouter:
         elif was_stopping and unit.is_up:
             self._components.stop_failures.other_stop_ended(unit.unit)
         self._components.late.seen(unit)
-        self._components.reporter.unit_seen(unit.unit)
+        self._components.reporter.observations.unit_seen(unit.unit)
         self._view.outbox.enqueue([subject_of(unit.unit)])
         self._components.barriers.advance_served()
 

@@ -458,7 +458,7 @@ class Release:
     is_failed_oneshot: bool = False
     """Whether a oneshot without RemainAfterExit= has failed. It may have done a part of its work."""
     is_batch: bool = field(default=False, metadata={SINCE: 2})
-    """Whether the unit is meant to end (engine/units/losses.py). Any other unit must stay active."""
+    """Whether the unit is meant to end (engine/units/endings.py). Any other unit must stay active."""
     had_stop_job: bool = field(default=False, metadata={SINCE: 2})
     """Whether a stop job of unknown origin has ended the unit. It may have been an administrator's."""
     rules_out_node: bool = field(default=False, metadata={SINCE: 2})

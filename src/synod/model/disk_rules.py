@@ -16,8 +16,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import Change, Desired, NodeState
 from synod.model.disks import TEXT_LENGTH_MAX, Disk, ReportDisks
-from synod.model.rows import NodeRow, Row
-from synod.model.rows import allowed_nodes as allowed_nodes
+from synod.model.rows import NodeRow, Row, allowed_nodes
 from synod.model.unit_state import UP_STATES, is_mount
 
 Rows = Mapping[UnitName, Row]

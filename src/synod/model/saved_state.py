@@ -2,8 +2,8 @@
 """Saved state: facts that an agent passes to the next agent of the same boot, through files in /run.
 
 Neither the log nor PID 1 knows these facts. An annotated unit may have a file for itself, its gate, its
-hold, its bound target, its pending target, its restart and its tickets. Each kind of file has its own record
-type. A record whose fields all have their defaults is equivalent to no file.
+hold, its bound target, its pending target, its restart, its fault and its tickets. Each kind of file has its
+own record type. A record whose fields all have their defaults is equivalent to no file.
 """
 
 from collections.abc import Callable, Mapping
@@ -125,6 +125,19 @@ class SavedRestart:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SavedFault:
+    """Why the agent stops an instance as failed. PID 1 will report a clean stop."""
+
+    reason: str = ""
+    """A clause in a single line."""
+    rules_out_node: bool = False
+    """Whether the failure counts as if the unit had reached FailureLimit= here."""
+    epoch: Epoch = _NO_EPOCH
+    """The grant of the instance, if it has one."""
+    was_up: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SavedDeadline:
     """When a unit must end unless its ticket leases are renewed, on CLOCK_BOOTTIME."""
 
@@ -139,7 +152,14 @@ class SavedDeadline:
 
 SavedRun = SavedExclusiveRun | SavedPerNodeRun
 SavedState = (
-    SavedRun | SavedGate | SavedHold | SavedBoundTarget | SavedPendingTarget | SavedRestart | SavedDeadline
+    SavedRun
+    | SavedGate
+    | SavedHold
+    | SavedBoundTarget
+    | SavedPendingTarget
+    | SavedRestart
+    | SavedFault
+    | SavedDeadline
 )
 
 _KINDS: Final[dict[str, type[SavedState]]] = {
@@ -150,6 +170,7 @@ _KINDS: Final[dict[str, type[SavedState]]] = {
     "bound-target": SavedBoundTarget,
     "pending-target": SavedPendingTarget,
     "restart": SavedRestart,
+    "fault": SavedFault,
     "deadline": SavedDeadline,
 }
 _KIND_NAMES: Final = {kind: name for name, kind in _KINDS.items()}
@@ -211,6 +232,8 @@ def _parse(name: str, default: object, text: str) -> object:
     if name == "overridden":
         items = (item.partition("/") for item in text.split())
         return tuple((unit, int(at)) for unit, _, at in items if is_unit_name(unit) and at.isdecimal())
+    if isinstance(default, str):
+        return text
     if isinstance(default, bool):
         return text == "1"
     assert isinstance(default, int), f"no parser for the field {name}"

@@ -3,7 +3,7 @@
 
 A *batch unit* is a unit that is meant to end. Any other unit must stay active, so each end that nobody has
 requested is a failure, and so is a start that a condition skips. The log applies these rules to exclusive
-units. Each node applies them to its own per-node instances (engine/units/instance_recovery.py).
+units. Each node applies them to its own other instances (engine/units/retries.py).
 
 Invariant 1: a unit is restarted in place only if it has been up since its start request, or if another unit
     upholds it. Before that, each available node gets one attempt, as with Pacemaker's

@@ -35,6 +35,7 @@ _TEMPLATES: Final = (
     "synod-await@",
     "synod-pending@",
     "synod-restart@",
+    "synod-fault@",
     "synod-ticket@",
 )
 
@@ -251,6 +252,11 @@ def pending_of(unit: UnitName) -> UnitName:
 def restart_of(unit: UnitName) -> UnitName:
     """Return the name of the saved state of a unit's restart. PID 1 has no such unit."""
     return UnitName(f"synod-restart@{unit}.target")
+
+
+def fault_of(unit: UnitName) -> UnitName:
+    """Return the name of the saved state of a unit's fault. PID 1 has no such unit."""
+    return UnitName(f"synod-fault@{unit}.target")
 
 
 def deadline_of(unit: UnitName) -> UnitName:

@@ -9,6 +9,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.departing import LEAVE_USEC
 from synod.engine.cluster.departure import Departure
 from synod.engine.context.proposals import Proposals
+from synod.engine.context.stops import Stops
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Left, Reply
 from synod.log.protocol.entries import ReqId
@@ -37,6 +38,7 @@ class LeavingNode:
         self.is_voter = self.may_run_any = True
         self.departure = Departure(
             self.view,
+            Stops(self.view, lambda _: True),
             self.proposals,
             hand_over=lambda: None,
             voters=lambda: (A, B) if self.is_voter else (B,),

@@ -98,6 +98,6 @@ def test_arming_the_watchdog_for_a_first_start_does_not_reconcile_all_units() ->
         with cProfile.Profile() as profile:
             assert systemctl(world, "b", "start", "web").status == 0
         counts = {getattr(one.code, "co_name", ""): one.callcount for one in profile.getstats()}
-        return counts["_reconcile_annotated"]
+        return counts["_advance"]
 
     assert reconciles(50) < reconciles(0) + 50

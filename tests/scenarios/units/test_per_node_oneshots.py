@@ -12,7 +12,7 @@ from synod.engine.dependencies.mirrors import LINGER_USEC
 from synod.engine.dependencies.start_check import CheckResult, Outlook
 from synod.engine.jobs.request_state import PendingAwait, PendingGate, PendingRequest
 from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
-from synod.engine.units.per_node import OneshotResults
+from synod.engine.units.oneshots import OneshotResults
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.unit_state import LocalUnit
 from tests.scenarios.helpers import (

@@ -21,6 +21,7 @@ from synod.engine.cluster.departing import DepartingNode
 from synod.engine.cluster.leave import Leave
 from synod.engine.cluster.shutdown import Shutdown
 from synod.engine.context.proposals import Proposals
+from synod.engine.context.stops import Stops
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply
 
@@ -34,6 +35,7 @@ class Departure:
     def __init__(
         self,
         view: NodeView,
+        stops: Stops,
         proposals: Proposals,
         *,
         hand_over: Callable[[], None],
@@ -60,7 +62,7 @@ class Departure:
         )
         self.shutdown: Final = Shutdown(node, proposals, is_freeing_mount)
         self.agent_exit: Final = AgentExit(node, proposals)
-        self.leaving: Final = Leave(node, proposals, stop_problem)
+        self.leaving: Final = Leave(node, stops, proposals, stop_problem)
 
     @property
     def ends_locks(self) -> bool:
@@ -83,23 +85,3 @@ class Departure:
             self.shutdown.end(client, LOCK_GRACE_USEC if view.enforced_locks else 0)
         else:
             self.agent_exit.handle(client)
-
-    def shut_down(self, client: int) -> None:
-        """See Shutdown."""
-        self.shutdown.handle(client)
-
-    def shutdown_begun(self, *, is_rescue: bool = False) -> None:
-        """See Shutdown."""
-        self.shutdown.begin(is_rescue=is_rescue)
-
-    def set_other_jobs(self, *, has_others: bool) -> None:
-        """See Shutdown."""
-        self.shutdown.note_other_jobs(has_others=has_others)
-
-    def reconcile_agent_stop(self) -> None:
-        """See AgentExit."""
-        self.agent_exit.reconcile()
-
-    def leave(self, client: int, *, is_forced: bool = False, is_trial: bool = False) -> None:
-        """See Leave."""
-        self.leaving.handle(client, is_forced=is_forced, is_trial=is_trial)

@@ -145,18 +145,13 @@ class Expiry:
 class LeaderTasks:
     """The work that a node does while it is the leader."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, change: ChangeMembers) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, log: LogAdapter) -> None:
         self._view = view
         self._proposals = proposals
-        self._change = change
         self._timed = view.add_index(_may_have_timeout)
-        self._log: LogAdapter
+        self._log = log
         self._expiry = Expiry(view, proposals, self._timed)
         self._choice = VoterChoice(view)
-
-    def follow(self, log: LogAdapter) -> None:
-        """Name the log whose members this node manages. Call this once, before the first step."""
-        self._log = log
 
     def became_leader(self) -> None:
         """Restart all expiry timers."""
@@ -229,13 +224,13 @@ class LeaderTasks:
             is_connected = name == self._view.me or name in self._view.connected
             is_gone = name not in nodes or (nodes[name].state is NodeState.LEFT and not is_connected)
             if is_gone or (name in learners and self._view.state.is_child(name)):
-                return self._change(Operation.REMOVE, name)
+                return self._log.change_members(Operation.REMOVE, name)
         for name in self._log_members():
             if name not in voters and name not in learners:
-                return self._change(Operation.ADD_LEARNER, name)
+                return self._log.change_members(Operation.ADD_LEARNER, name)
         wanted = self.desired_voters(voters)
         change = self._choice.next_change(voters, wanted, {name: self._log.lag(name) for name in learners})
-        return None if change is None else self._change(*change)
+        return None if change is None else self._log.change_members(*change)
 
     def desired_voters(self, voters: tuple[NodeName, ...]) -> list[NodeName]:
         """Choose the voters, given the current voters; see voters.py."""

@@ -11,6 +11,7 @@ from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.departing import FOR_EVER, LEAVE_USEC, Clients, DepartingNode
 from synod.engine.context.proposals import Proposals, Settled
+from synod.engine.context.stops import Stops
 from synod.engine.protocol.effects import Left, Reply, ShowStatus
 from synod.log.protocol.quorum import majority
 from synod.model.commands import NodeState, RequestedRole
@@ -112,11 +113,16 @@ class Leave:
     """Owns the view's ``is_leaving``."""
 
     def __init__(
-        self, node: DepartingNode, proposals: Proposals, stop_problem: Callable[[UnitName], str]
+        self,
+        node: DepartingNode,
+        stops: Stops,
+        proposals: Proposals,
+        stop_problem: Callable[[UnitName], str],
     ) -> None:
         """``stop_problem`` returns why a unit cannot be stopped, or ""."""
         self._view = node.view
         self._node = node
+        self._stops = stops
         self._proposals = proposals
         self._stop_problem = stop_problem
         self._state = DepartureState.STAYING
@@ -256,10 +262,8 @@ class Leave:
         if not view.are_units_read:
             return
         for unit, spec in view.specs.items():
-            seen = view.observed(unit)
-            is_waiting = seen.active == "deactivating" or seen.job or unit in view.stop_failed
-            if spec.is_exclusive and not seen.is_down and not is_waiting:
-                view.jobs.stop(unit)
+            if spec.is_exclusive:
+                self._stops.demand(unit, is_ordered=False)
         if not (
             self._node.may_run_any()
             or self._node.may_watchdog_fire()

@@ -7,6 +7,7 @@
 - budget: how many of those units one step reconciles.
 - row_index: the units that a component has to look at, without a scan of all units.
 - job_tracker: this node's requests to PID 1.
+- stops: the one way to stop a unit.
 - lease_state: the state of this node's lease, as other components read it.
 - proposals: the commands that are not committed yet.
 - rights: which nodes may propose each command.

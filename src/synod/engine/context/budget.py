@@ -43,11 +43,6 @@ class Budget:
         """Whether any unit waits for a later step."""
         return bool(self._postponed)
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next slice is due; None if no unit is postponed."""
-        return self._resume_at if self._postponed else None
-
     def begin_step(self) -> None:
         """Renew the budget."""
         self._left, self._admitted = self._units_max, {}

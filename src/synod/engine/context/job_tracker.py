@@ -135,6 +135,10 @@ class JobTracker:
         """
         return unit in self._automatic.values()
 
+    def is_being_reloaded(self, unit: UnitName) -> bool:
+        """Whether an unfinished job that no administrator requested reloads the unit."""
+        return any(name == unit and self._verbs[job] == "reload" for job, name in self._automatic.items())
+
     def is_being_stopped(self, unit: UnitName) -> bool:
         """Whether this node has an unfinished job from stop() for the unit."""
         return unit in self._stops.values()

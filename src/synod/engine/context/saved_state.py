@@ -6,7 +6,8 @@ may be killed after any step, so a changed record is written in the step that ch
 synod/model/saved_state.py defines the records.
 """
 
-from typing import Final
+from collections.abc import Callable
+from typing import Final, TypeVar
 
 from synod.base.ids import UnitName
 from synod.engine.context.view import NodeView
@@ -15,6 +16,7 @@ from synod.model.saved_state import (
     SavedBoundTarget,
     SavedDeadline,
     SavedExclusiveRun,
+    SavedFault,
     SavedGate,
     SavedHold,
     SavedPendingTarget,
@@ -28,6 +30,7 @@ from synod.model.saved_state import (
 from synod.model.unit_state import (
     bound_of,
     deadline_of,
+    fault_of,
     gate_of,
     hold_of,
     pending_of,
@@ -41,7 +44,20 @@ NO_HOLD: Final = SavedHold()
 NO_BOUND_TARGET: Final = SavedBoundTarget()
 NO_PENDING_TARGET: Final = SavedPendingTarget()
 NO_RESTART: Final = SavedRestart()
+NO_FAULT: Final = SavedFault()
 _NO_PER_NODE_RUN: Final = SavedPerNodeRun()
+_NO_EXCLUSIVE_RUN: Final = SavedExclusiveRun()
+_NAMES: Final[dict[type, Callable[[UnitName], UnitName]]] = {
+    SavedGate: gate_of,
+    SavedHold: hold_of,
+    SavedBoundTarget: bound_of,
+    SavedPendingTarget: pending_of,
+    SavedRestart: restart_of,
+    SavedFault: fault_of,
+    SavedDeadline: deadline_of,
+}
+"""The file name of each kind of record. That of a run is the unit's own name."""
+RecordT = TypeVar("RecordT", bound=SavedState)
 
 
 class SavedStates:
@@ -80,35 +96,38 @@ class SavedStates:
         run = self._records.get(unit)
         return run if isinstance(run, SavedExclusiveRun | SavedPerNodeRun) else _NO_PER_NODE_RUN
 
+    def _get(self, unit: UnitName, blank: RecordT) -> RecordT:
+        record = self._records.get(_NAMES[type(blank)](unit))
+        return record if isinstance(record, type(blank)) else blank
+
     def gate(self, unit: UnitName) -> SavedGate:
         """Return the record of a unit's gate."""
-        record = self._records.get(gate_of(unit))
-        return record if isinstance(record, SavedGate) else NO_GATE
+        return self._get(unit, NO_GATE)
 
     def hold(self, unit: UnitName) -> SavedHold:
         """Return the record of a unit's hold."""
-        record = self._records.get(hold_of(unit))
-        return record if isinstance(record, SavedHold) else NO_HOLD
+        return self._get(unit, NO_HOLD)
 
     def bound_target(self, provider: UnitName) -> SavedBoundTarget:
         """Return the record of a provider's bound target."""
-        record = self._records.get(bound_of(provider))
-        return record if isinstance(record, SavedBoundTarget) else NO_BOUND_TARGET
+        return self._get(provider, NO_BOUND_TARGET)
 
     def pending_target(self, unit: UnitName) -> SavedPendingTarget:
         """Return the record of a unit's pending target."""
-        record = self._records.get(pending_of(unit))
-        return record if isinstance(record, SavedPendingTarget) else NO_PENDING_TARGET
+        return self._get(unit, NO_PENDING_TARGET)
 
     def restart(self, unit: UnitName) -> SavedRestart:
         """Return the record of a unit's restart."""
-        record = self._records.get(restart_of(unit))
-        return record if isinstance(record, SavedRestart) else NO_RESTART
+        return self._get(unit, NO_RESTART)
+
+    def fault(self, unit: UnitName) -> SavedFault:
+        """Return the record of a unit's fault."""
+        return self._get(unit, NO_FAULT)
 
     def save(self, unit: UnitName, record: SavedState) -> None:
         """Replace the unit's record of the same type. The file is written only if a value changes."""
         name, known = self._slot(unit, record)
-        if record == known:
+        if record == known or (known is _NO_PER_NODE_RUN and record == _NO_EXCLUSIVE_RUN):
             return
         # When Instances= changes the kind of a unit, the old record may hold the same values as the new.
         if type(record) is type(known) or non_default_fields(record) != non_default_fields(known):
@@ -117,23 +136,13 @@ class SavedStates:
 
     def discard(self, unit: UnitName) -> None:
         """Drop what is known of a forgotten template instance."""
-        helpers = (gate_of, hold_of, bound_of, pending_of, restart_of, deadline_of)
-        for name in (unit, *(helper_of(unit) for helper_of in helpers)):
+        for name in (unit, *(name_of(unit) for name_of in _NAMES.values())):
             if self._records.pop(name, None) is not None:
                 self._view.outbox.put(RemoveSavedState(unit=name))
 
     def _slot(self, unit: UnitName, record: SavedState) -> tuple[UnitName, SavedState]:
         """Return the file name for a record, and the record that the file holds now."""
-        if isinstance(record, SavedGate):
-            return gate_of(unit), self.gate(unit)
-        if isinstance(record, SavedHold):
-            return hold_of(unit), self.hold(unit)
-        if isinstance(record, SavedBoundTarget):
-            return bound_of(unit), self.bound_target(unit)
-        if isinstance(record, SavedPendingTarget):
-            return pending_of(unit), self.pending_target(unit)
-        if isinstance(record, SavedRestart):
-            return restart_of(unit), self.restart(unit)
-        if isinstance(record, SavedDeadline):
-            return deadline_of(unit), self._records.get(deadline_of(unit), NO_DEADLINE)
-        return unit, self.run(unit)
+        if isinstance(record, SavedExclusiveRun | SavedPerNodeRun):
+            return unit, self.run(unit)
+        name = _NAMES[type(record)](unit)
+        return name, self._records.get(name) or type(record)()

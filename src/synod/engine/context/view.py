@@ -8,7 +8,7 @@ tests/test_ownership.py checks that only one module calls each of these methods.
 Components act through ``NodeView.outbox``, ``NodeView.jobs`` and ``NodeView.timers``.
 """
 
-from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Hashable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import islice
 from typing import Any, Final
@@ -19,7 +19,7 @@ from synod.engine.context.job_tracker import JobTracker
 from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
 from synod.engine.context.row_index import RowIndex, ValueT
-from synod.engine.context.timers import Timers
+from synod.engine.context.timers import Action, Timers
 from synod.engine.protocol.messages import NodeRoute
 from synod.model.commands import NodeState, Origin, RequestedRole
 from synod.model.levels import OLDEST_LEVEL, SUPPORTED_LEVEL, level_of, upgrade_hint
@@ -130,6 +130,7 @@ class NodeView:
         self.unleased: Mapping[UnitName, None] = {}
         self.lapsed: Mapping[UnitName, None] = {}
         self.open_gates: Mapping[UnitName, Epoch] = {}
+        self.may_be_stopped: Callable[[UnitName], bool] = lambda _: False
         self.past_gate: Mapping[UnitName, object] = {}
         self.releasing_claims: Mapping[UnitName, None] = {}
         self._overridden: Mapping[UnitName, Sequence[tuple[UnitName, int]]] = {}
@@ -312,7 +313,7 @@ class NodeView:
         """Publish the enforced locks that local programs were given, and have not closed."""
         self.enforced_locks = requests
 
-    # Owned by cluster/departure.py
+    # Owned by cluster/departure.py and its parts
 
     def set_rescuing(self) -> None:
         """Record that the shutdown ends in rescue or emergency mode."""
@@ -367,7 +368,7 @@ class NodeView:
         """Publish the nodes for which ``ClusterState.may_run_exclusive()`` is true."""
         self.grant_holders = counts
 
-    # Owned by units/reporter.py
+    # Owned by the parts of units/reporter.py
 
     def set_registered(self, *, is_registered: bool) -> None:
         """Record whether this agent's registration was applied. Until then the log is being replayed."""
@@ -397,6 +398,12 @@ class NodeView:
     def share_past_gate(self, units: Mapping[UnitName, object]) -> None:
         """Publish the units whose start job has passed the gate but has not begun."""
         self.past_gate = units
+
+    # Owned by jobs/intents.py
+
+    def share_intents(self, may_be_stopped: Callable[[UnitName], bool]) -> None:
+        """Publish whether a user may have stopped a unit here, and the log does not record that yet."""
+        self.may_be_stopped = may_be_stopped
 
     # Owned by floating/controller.py
 
@@ -569,6 +576,11 @@ class NodeView:
         spec = self.spec(unit)
         return spec is not None and spec.is_floating
 
+    def is_placed(self, unit: UnitName) -> bool:
+        """Whether the cluster chooses the unit's nodes, so that a user's stop concerns the whole cluster."""
+        own, spec = self.specs.get(unit), self.spec(unit)
+        return (spec is not None and spec.is_placed) or (own is not None and own.is_exclusive)
+
     def may_act_on(self, unit: UnitName) -> bool:
         """Whether the state is current, or the unit may start without that (docs/safety.md, 11.5)."""
         return self.is_current or unit in self.independent
@@ -635,6 +647,11 @@ class NodeView:
     def wake(self, owner: object, unit: UnitName, at: Usec | None) -> None:
         """Queue a unit at a time, in place of the last time that ``owner`` has given for it."""
         self.timers.set((owner, unit), at, lambda: self.outbox.enqueue([unit]))
+
+    def after(self, key: Hashable, span: int, action: Action | None = None) -> None:
+        """Set a timer for ``span`` microseconds from now, unless the key has one already."""
+        if self.timers.at(key) is None:
+            self.timers.set(key, Usec(self.now + span), action)
 
     def observed(self, unit: UnitName) -> LocalUnit:
         """Return the unit as PID 1 last reported it."""

@@ -56,18 +56,6 @@ class HealthWaits:
         self._readiness = readiness
         self._waits: list[HealthWait] = []
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When the first instance has settled, or has run out of time."""
-        view = self._view
-        times = [
-            one.since + span
-            for one in self._waits
-            if one.since is not None
-            for span in (SETTLE_USEC, health_usec(view.specs.get(one.unit)))
-        ]
-        return min((Usec(time) for time in times if time > view.now), default=None)
-
     def begin(self, unit: UnitName, done: Callable[[str], None]) -> HealthWait:
         """Begin a wait. Call this when the restart job is requested."""
         self._waits.append(HealthWait(unit, done))
@@ -77,6 +65,7 @@ class HealthWaits:
         """Record the result of the restart job."""
         wait.since, wait.restarts = self._view.now, self._view.observed(wait.unit).restarts
         wait.failure = "" if result == "done" else result
+        self._view.after(wait, SETTLE_USEC)
 
     def checked(self, unit: UnitName, failure: str | None) -> None:
         """Record a report of synod-health@ or of another monitor; ``failure`` is None for a success."""
@@ -90,6 +79,7 @@ class HealthWaits:
         for wait in list(self._waits):
             if wait.since is not None and (result := wait.failure or self._result(wait, wait.since)):
                 self._waits.remove(wait)
+                self._view.timers.set(wait, None)
                 wait.done(result)
 
     def _result(self, wait: HealthWait, since: Usec) -> str:
@@ -103,4 +93,5 @@ class HealthWaits:
         if error := view.row(wait.unit).job_notes.get(view.me, JobNote()).check_error:
             return f"it is not checked: {error}"
         limit = health_usec(spec)
+        view.timers.set(wait, Usec(since + limit))
         return f"it was not healthy after {format_span(limit)}" if view.now >= since + limit else ""

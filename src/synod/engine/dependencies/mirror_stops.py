@@ -7,7 +7,7 @@ or ended. So only the timing distinguishes these side effects from an administra
 command may change the desired state (docs/safety.md, 6.4).
 """
 
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -75,14 +75,21 @@ class MirrorStops:
         view = self._view
         return view.observed(unit).is_still and not view.may_be_starting(unit) and unit not in view.past_gate
 
-    def would_cancel(self, provider: UnitName, units: Iterable[UnitName]) -> bool:
+    def would_cancel(
+        self,
+        provider: UnitName,
+        units: Iterable[UnitName],
+        is_spared: Callable[[UnitName], bool] = lambda _: False,
+    ) -> bool:
         """Whether stopping the provider's targets would cancel a start of these units at its gate.
 
         A start that has already passed its gate is ignored. If it were not canceled, PID 1 would skip the
         unit and report the start as successful.
         """
         view = self._view
-        waiting = (name for name in units if name in self._gated and self.is_known_down(name))
+        waiting = (
+            name for name in units if (name in self._gated and self.is_known_down(name)) or is_spared(name)
+        )
         specs = (view.specs[name] for name in waiting if name in view.specs)
         return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 

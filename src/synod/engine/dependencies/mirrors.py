@@ -33,7 +33,7 @@ from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import RemoveUp, WriteUp
 from synod.engine.protocol.events import JobDone
 from synod.model.saved_state import SavedBoundTarget
-from synod.model.unit_state import bound_of, mirror_of
+from synod.model.unit_state import RESTART_JOBS, UP_STATES, bound_of, hold_of, mirror_of
 
 LINGER_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long a mirror stays up after the last local unit stops needing it (docs/safety.md, 5.7)."""
@@ -59,10 +59,9 @@ class Mirrors:
         self._files: dict[UnitName, None] = dict.fromkeys(known)
         self._busy: dict[UnitName, int] = {}
         """The number of unfinished jobs for the targets of each provider."""
-        self._idle_since: dict[UnitName, Usec] = {}
         self._kept_for_boot: dict[UnitName, None] = {}
         """The providers that are down, and whose targets are left alone until the boot has ended."""
-        self._stopped_users: dict[UnitName, dict[UnitName, None]] = {}
+        self._stopped_users: dict[UnitName, dict[UnitName, None]] = view.unit_table()
         """For each provider that is down and whose bound target has stopped: the users that were down since.
 
         Only users without BindsTo= are listed. If such a user starts again, it is not stopped a second time.
@@ -75,12 +74,7 @@ class Mirrors:
         self.awaited = awaited
         self._barriers.mirror_stops.share_gated(gated)
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When the first lingering mirror expires; None if no mirror lingers."""
-        return Usec(min(self._idle_since.values()) + LINGER_USEC) if self._idle_since else None
-
-    def reconcile(self, provider: UnitName) -> None:
+    def reconcile(self, provider: UnitName, *, has_lingered: bool = False) -> None:
         """Update a provider's up file and targets, once the log and the local units are known."""
         is_known = self._view.is_current and self._view.are_units_read and self._publisher.is_known(provider)
         if not is_known or provider in self._busy:
@@ -97,19 +91,19 @@ class Mirrors:
         self._stop_users(provider, users, is_up=is_up, is_behind=is_behind)
         needs_mirror = provider in self.awaited or any(self._is_alive(name) for name in users)
         if needs_mirror or mirror.is_gone:
-            self._idle_since.pop(provider, None)
+            self._view.timers.set((self, provider), None)
         if is_sure and needs_mirror:
             self._bring_up(provider, mirrored)
         elif not is_up and self._has_only_boot_jobs(users):
             # A stop would cancel start jobs of the boot, which could then end before their other helpers
             # have called. Those calls would be taken for an administrator's start requests.
             self._kept_for_boot[provider] = None
-        elif not is_up and bound.active == "active" and not self._has_barrier(provider):
+        elif not is_up and bound.active == "active" and not self._expects_barrier(provider):
             self._unbind(provider, users, is_behind=is_behind)
         elif not is_up and mirror.is_up and bound.is_gone and self._suppresses_await(provider, users):
             self._run("stop", provider, mirror.unit)
         elif not needs_mirror and not mirror.is_gone:
-            self._linger(provider)
+            self._linger(provider, is_over=has_lingered)
 
     def _stop_users(
         self, provider: UnitName, users: list[UnitName], *, is_up: bool, is_behind: bool
@@ -187,10 +181,12 @@ class Mirrors:
             if mirror.active == "active" and provider not in self._busy:
                 self._run("stop", provider, mirror.unit)
 
-    def _linger(self, provider: UnitName) -> None:
-        since = self._idle_since.setdefault(provider, self._view.now)
-        if since + LINGER_USEC <= self._view.now and not self._has_barrier(provider):
-            del self._idle_since[provider]
+    def _linger(self, provider: UnitName, *, is_over: bool) -> None:
+        if not is_over or self._has_barrier(provider):
+            self._view.after(
+                (self, provider), LINGER_USEC, partial(self.reconcile, provider, has_lingered=True)
+            )
+        else:
             self._run("stop", provider, mirror_of(provider))
             if not self._view.observed(bound_of(provider)).is_gone:
                 self._run("stop", provider, bound_of(provider))
@@ -209,22 +205,15 @@ class Mirrors:
         if provider in self._stopped_users:  # already handled: users without BindsTo= may be back
             bound = [name for name in bound if provider in self._view.specs[name].binds_to]
         mirror_stops = self._barriers.mirror_stops
-        is_awaited = mirror_stops.would_cancel(provider, bound)
+        is_awaited = mirror_stops.would_cancel(provider, bound, partial(self._waits_for, provider))
         is_kept = is_behind or is_awaited or any(map(self._is_alive, self._survivors(provider, users)))
         may_run = [name for name in bound if not mirror_stops.is_known_down(name)]
         if is_kept and not may_run:
             self._saved.save(provider, NO_BOUND_TARGET)
             self._view.outbox.enqueue([provider] if is_behind else [])
         elif is_awaited and not is_behind and all(self._will_stop(name, provider) for name in may_run):
-            for observed in map(
-                self._view.observed, may_run
-            ):  # this runs at every reconcile, so skip stopping units
-                if not (
-                    observed.is_down
-                    or observed.is_unclear
-                    or self._view.jobs.is_being_stopped(observed.unit)
-                ):
-                    self._propagate_stop(observed.unit, provider)
+            for name in may_run:
+                self._barriers.keep_stopping(name, provider)
         else:
             # Stop each unit explicitly. The target does not propagate its stop to a unit that can run
             # without the provider, and the target's state would not show a restarted agent what caused the
@@ -232,6 +221,11 @@ class Mirrors:
             for name in bound:
                 self._propagate_stop(name, provider)
             self._run("stop", provider, bound_of(provider))
+
+    def _waits_for(self, provider: UnitName, unit: UnitName) -> bool:
+        """Whether a unit has stopped with a provider, and has a start job whose gate may not have called."""
+        seen = self._view.observed(unit)
+        return self._barriers.stopped_by.get(unit) == provider and seen.is_still and seen.job == "start"
 
     def _will_stop(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit will soon be down behind a closed gate even if the bound target stays up."""
@@ -243,13 +237,10 @@ class Mirrors:
         A per-node BindsTo= unit also gets a stop job if it appears to be down but may have started without
         the agent observing it, for example because its gate is open.
         """
-        view, mirror_stops, spec = self._view, self._barriers.mirror_stops, self._view.specs[unit]
-        if not view.observed(unit).is_gone:
-            self._barriers.note_stopped_by(unit, provider)
-            view.jobs.stop(unit)
-        elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_known_down(unit):
-            mirror_stops.note_unobserved(unit, provider)
-            view.jobs.stop(unit)
+        spec, is_known_down = self._view.specs[unit], self._barriers.mirror_stops.is_known_down(unit)
+        may_run = provider in spec.binds_to and not spec.is_exclusive and not is_known_down
+        if may_run or not self._view.observed(unit).is_gone:
+            self._barriers.stop_with(unit, provider)
 
     def _repeat_stops(self, provider: UnitName, users: list[UnitName]) -> None:
         """Repeat the stop of each user that kept running after a propagated stop.
@@ -262,9 +253,8 @@ class Mirrors:
                 continue
             if view.observed(name).is_down and provider not in view.specs[name].binds_to:
                 stopped[name] = None
-            still_runs = view.observed(name).is_up and name not in stopped
-            if still_runs and name not in view.stop_failed and not view.jobs.is_being_stopped(name):
-                view.jobs.stop(name)
+            if view.observed(name).is_up and name not in stopped:
+                self._barriers.keep_stopping(name, provider)
 
     def _stop_underserved(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop the BindsTo= users for which too few instances are up, or none on the required node."""
@@ -274,14 +264,19 @@ class Mirrors:
             spec = self._view.spec(name)
             if spec is None or provider not in spec.binds_to:
                 continue
-            is_underserved = self._view.observed(name).is_up and not self._readiness.serves(provider, spec)
-            if is_underserved and name not in self._view.stop_failed:
+            if self._view.observed(name).is_up and not self._readiness.serves(provider, spec):
                 self._barriers.note_stopped_by(name, provider)
-                if not self._view.jobs.is_being_stopped(name):  # PID 1 may have yet to report the job
-                    self._view.jobs.stop(name)
+                self._barriers.keep_stopping(name, provider)
 
     def _has_barrier(self, provider: UnitName) -> bool:
         return self._barriers.is_raised(provider) or self._barriers.is_served(provider)
+
+    def _expects_barrier(self, provider: UnitName) -> bool:
+        """Whether a provider has a barrier, or restarts here and its hold is about to raise one."""
+        seen, hold = self._view.observed(provider), self._view.observed(hold_of(provider))
+        has_job = seen.job in RESTART_JOBS or hold.job in RESTART_JOBS
+        is_restarting = has_job and seen.active in UP_STATES and not hold.is_down
+        return is_restarting or self._has_barrier(provider)
 
     def _users(self, provider: UnitName) -> list[UnitName]:
         """List this node's units that name the provider. Floating units have no mirrors."""
@@ -341,18 +336,6 @@ class Mirrors:
         if not self._busy[provider]:
             del self._busy[provider]
             self._view.outbox.enqueue([provider])
-
-    def tick(self) -> None:
-        """Stop the mirrors that have lingered for LINGER_USEC."""
-        for provider, since in list(self._idle_since.items()):
-            if since + LINGER_USEC <= self._view.now:
-                self.reconcile(provider)
-                if self._idle_since.get(provider) == since:
-                    self._idle_since[provider] = self._view.now  # postponed: a barrier or job is in progress
-
-    def discard(self, unit: UnitName) -> None:
-        """Drop what is known of a forgotten template instance."""
-        self._stopped_users.pop(unit, None)
 
     def boot_over(self) -> None:
         """Let the targets stop that the boot has started without their providers."""

@@ -54,8 +54,7 @@ class ProviderStarts:
         self._retries: dict[UnitName, _Retries] = {}
         self._boots: list[str] = []
 
-    @property
-    def deadline(self) -> Usec | None:
+    def _next_time(self) -> Usec | None:
         """The time of the next scan or proposal."""
         first = self._scan_at
         for at in self._due.values():
@@ -69,12 +68,12 @@ class ProviderStarts:
             inputs = view.state.applied, view.is_leading, list(self._pending())
             if inputs != self._scanned and (view.is_leading or inputs[2] or self._due):
                 self._scanned, self._scan_at = inputs, Usec(view.now + SCAN_USEC)
-        if (deadline := self.deadline) is None or deadline > view.now:
-            return
-        self._scan()
-        for command, at in list(self._due.items()):
-            if at is not None and at <= view.now:
-                self._propose(command)
+        if (first := self._next_time()) is not None and first <= view.now:
+            self._scan()
+            for command, at in list(self._due.items()):
+                if at is not None and at <= view.now:
+                    self._propose(command)
+        view.timers.set(self, self._next_time())
 
     def _scan(self) -> None:
         view, providers = self._view, self._view.state.providers

@@ -28,7 +28,7 @@ class Publisher:
         self._restart_deps = restart_deps
         self._holds: dict[UnitName, int] = {}
         """Units whose hold this agent started, with the job number."""
-        self._reconciled: dict[UnitName, None] = {}
+        self._reconciled: dict[UnitName, None] = view.unit_table()
         """Units that this agent has reconciled against the current log. Others are not published yet."""
 
     def reconcile(self, unit: UnitName) -> None:
@@ -75,10 +75,6 @@ class Publisher:
             self._readiness.publish(unit, epoch, is_up=is_up, is_stopping=is_stopping)
         if observed.is_gone:
             self._barriers.lower(unit)
-
-    def discard(self, unit: UnitName) -> None:
-        """Drop what is known of a forgotten template instance."""
-        self._reconciled.pop(unit, None)
 
     def is_known(self, unit: UnitName) -> bool:
         """Whether the export of a local unit is accurate. A new agent must reconcile the unit first."""

@@ -26,12 +26,6 @@ class Rechecks:
         self._start_check = start_check
         self._waiting: dict[UnitName, UnitName] = {}
         """Each waiting unit, with one of the units that it waits for."""
-        self._recheck_at = Usec(0)
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next recheck is scheduled; None if no unit waits."""
-        return self._recheck_at if self._waiting else None
 
     def reconcile(self, unit: UnitName) -> None:
         """Record whether the start of a local unit, or of its missing hold, waits because of ordering."""
@@ -43,16 +37,15 @@ class Rechecks:
         if pending is None:
             self._waiting.pop(unit, None)
             return
-        if not self._waiting:
-            self._recheck_at = Usec(view.now + RECHECK_USEC)
         self._waiting[unit] = pending
+        view.after(self, RECHECK_USEC, self._recheck)
 
     def _awaited(self, unit: UnitName) -> UnitName | None:
         return self._start_check.pending(unit, self._waiting.get(unit, NO_UNIT)) or pending_stop(
             self._view, unit
         )
 
-    def tick(self) -> None:
-        """Enqueue all waiting units and schedule the next recheck."""
-        self._recheck_at = Usec(self._view.now + RECHECK_USEC)
-        self._view.outbox.enqueue(self._waiting)
+    def _recheck(self) -> None:
+        if self._waiting:
+            self._view.outbox.enqueue(self._waiting)
+            self._view.after(self, RECHECK_USEC, self._recheck)

@@ -55,7 +55,6 @@ class _PendingJob:
     on_end: OnEnd
     unit: UnitName
     verb: str
-    deadline: Usec
     missing: dict[NodeName, None] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
     cut_off: dict[NodeName, tuple[str, int]] = field(default_factory=dict)
@@ -83,19 +82,13 @@ class RemoteJobs:
         self._propagated: dict[UnitName, None] = {}
         """Units with a propagated reload on this node, which must not be propagated again."""
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When the first pending job times out; None if there is none."""
-        return min(pending.deadline for pending in self._pending.values()) if self._pending else None
-
     def submit(self, client: int, unit: UnitName, verb: str) -> bool:
         """Send a job to every node that runs or starts the unit. Without one, return False and no reply."""
         holders = sorted({*self._readiness.job_targets(unit), *self._starting_on(unit)})
         missed = [name for name in self.out_of_reach(unit) if name not in holders]
         if not holders and (verb == "restart" or not missed):  # a restart then becomes a start
             return False
-        deadline = Usec(self._view.now + TIMEOUT_USEC)
-        pending = _PendingJob(partial(self._reply, client), unit, verb, deadline, dict.fromkeys(holders))
+        pending = _PendingJob(partial(self._reply, client), unit, verb, dict.fromkeys(holders))
         pending.unanswered = missed
         self._begin(pending, verb)
         if not holders:
@@ -112,11 +105,12 @@ class RemoteJobs:
 
     def restart_checked(self, unit: UnitName, node: NodeName, on_end: OnEnd) -> None:
         """Restart the instance on one node. The job succeeds when the instance is healthy."""
-        deadline = Usec(self._view.now + TIMEOUT_USEC + health_usec(self._view.spec(unit)))
-        self._begin(_PendingJob(on_end, unit, "restart", deadline, {node: None}), RESTART_CHECKED)
+        span = TIMEOUT_USEC + health_usec(self._view.spec(unit))
+        self._begin(_PendingJob(on_end, unit, "restart", {node: None}), RESTART_CHECKED, span)
 
-    def _begin(self, pending: _PendingJob, verb: str) -> None:
+    def _begin(self, pending: _PendingJob, verb: str, timeout_usec: int = TIMEOUT_USEC) -> None:
         self._count += 1
+        self._view.after((self, self._count), timeout_usec, partial(self._time_out, self._count))
         order, self._pending[self._count] = (
             RemoteJob(order=self._count, unit=pending.unit, verb=verb),
             pending,
@@ -152,10 +146,10 @@ class RemoteJobs:
         if not remote_jobs:
             self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
-        deadline, batch = Usec(self._view.now + TIMEOUT_USEC), _ReloadBatch(len(remote_jobs))
+        batch = _ReloadBatch(len(remote_jobs))
         for node, name in remote_jobs:
             on_end = partial(self._reload_ended, client, batch)
-            self._begin(_PendingJob(on_end, name, "reload", deadline, {node: None}), RELOAD_WITH)
+            self._begin(_PendingJob(on_end, name, "reload", {node: None}), RELOAD_WITH)
 
     def _reload_ended(self, client: int, batch: _ReloadBatch, _: ExitStatus, text: str) -> None:
         batch.remaining -= 1
@@ -246,6 +240,7 @@ class RemoteJobs:
         if pending.missing:
             return
         del self._pending[number]
+        self._view.timers.set((self, number), None)
         unit, verb, failures, nodes = (
             pending.unit,
             pending.verb,
@@ -258,10 +253,9 @@ class RemoteJobs:
         known = ExitStatus.FAILURE if failures else ExitStatus.SUCCESS
         pending.on_end(ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
 
-    def tick(self) -> None:
-        """Report an unknown outcome for the jobs that have timed out."""
-        for number, pending in list(self._pending.items()):
-            if pending.deadline <= self._view.now:
-                pending.unanswered += pending.missing
-                pending.missing.clear()
-                self._conclude(number)
+    def _time_out(self, number: int) -> None:
+        """Report an unknown outcome."""
+        pending = self._pending[number]
+        pending.unanswered += pending.missing
+        pending.missing.clear()
+        self._conclude(number)

@@ -17,6 +17,9 @@ Each gets its own stop job, because PID 1 no longer knows the dependencies of a 
 annotation has changed. The barrier waits for an unreachable node until the log records that no dependent
 runs there; a missing reply proves nothing.
 
+If the provider restarts, a dependent that has a restart job of its own gets no stop job, which would cancel
+it. Its start waits at the gate instead. So ``systemctl restart`` of both units succeeds.
+
 A unit that is PartOf= the provider normally stops like a dependent, before the provider. But if the provider
 itself needs that unit or is ordered after it, the unit stops after the provider, and its stop is called
 *deferred*. The log propagates a stop to such a unit (model/transaction.py), and this module propagates only
@@ -28,11 +31,14 @@ wait for it. The barrier of that dependent then waits until the provider is down
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.context.job_tracker import OnDone
+from synod.engine.context.stops import Stops
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.graph import (
     deferred_stops,
@@ -51,7 +57,7 @@ from synod.engine.protocol.events import JobDone
 from synod.engine.protocol.messages import Barrier, BarrierDone
 from synod.log.protocol.interface import LogCore
 from synod.model.commands import Desired, NodeState
-from synod.model.unit_state import bound_of, hold_of, mirror_of
+from synod.model.unit_state import RESTART_JOBS, bound_of, gate_of, hold_of, mirror_of
 
 REPEAT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The interval at which an unanswered barrier is resent and the hold's timeout is extended."""
@@ -64,7 +70,6 @@ STOP_AFTER_USEC: Final = Usec(30 * USEC_PER_SEC)
 FEW_NODES: Final = 8
 """While more nodes are awaited, their list is computed only for each resend, and not for each reply."""
 
-NOW: Final = Usec(0)
 NO_CLIENT: Final = -1
 """The client number of a barrier that the agent raises itself, for a unit without a hold."""
 
@@ -82,7 +87,6 @@ class _RaisedBarrier:
     is_restart: bool = False
     done: dict[NodeName, None] = field(default_factory=dict)
     missing: list[NodeName] = field(default_factory=list)
-    repeat_at: Usec = NOW
     is_answered: bool = False
 
 
@@ -100,6 +104,8 @@ class _ServedBarrier:
     index: int
     is_restart: bool = False
     jobs: dict[int, None] = field(default_factory=dict)
+    spared: dict[UnitName, None] = field(default_factory=dict)
+    """The dependents whose own restart or start waits for the provider's restart."""
     awaits_log: bool = False
     progressed_at: int = 0
     """When a unit of StopAfter= was last seen to be stopping, in microseconds on this node's clock."""
@@ -112,6 +118,7 @@ class StopBarriers:
         self._view = view
         self._readiness = readiness
         self._log_core = log_core
+        self.stops: Final = Stops(view, self._is_clear)
         self._count = 0
         self._raised: dict[UnitName, _RaisedBarrier] = {}
         self._served: dict[tuple[NodeName, UnitName], _ServedBarrier] = {}
@@ -126,15 +133,6 @@ class StopBarriers:
         """Propagated restarts by job number: the restarted unit, and the unit whose restart caused it."""
         self._unawaited: dict[UnitName, None] = {}
         """Dependents that a barrier stops without waiting for them (StopAfter=), until they are down."""
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next unanswered barrier is resent; None if there is none."""
-        if not self._raised:
-            return None
-        return min(
-            (raised.repeat_at for raised in self._raised.values() if not raised.is_answered), default=None
-        )
 
     @property
     def providers(self) -> frozenset[UnitName]:
@@ -191,7 +189,7 @@ class StopBarriers:
             self._readiness.publish(unit, epoch, is_up=False, is_stopping=True)
         self._send_requests(self._raised[unit])
 
-    def is_clear(self, unit: UnitName) -> bool:
+    def _is_clear(self, unit: UnitName) -> bool:
         """Whether the agent may request a stop job for a unit now. May raise the unit's barrier.
 
         If the unit's hold is up, the job is allowed, because the hold will have the barrier raised.
@@ -207,7 +205,9 @@ class StopBarriers:
         return unit not in self._raised or self._raised[unit].is_answered
 
     def _send_requests(self, raised: _RaisedBarrier) -> None:
-        raised.repeat_at = Usec(self._view.now + REPEAT_USEC)
+        """Send a barrier, and again after each REPEAT_USEC, because a stream reset loses messages."""
+        again = partial(self._send_requests, raised)
+        self._view.timers.set((self, raised.unit), Usec(self._view.now + REPEAT_USEC), again)
         missing = self._missing(raised)
         for peer in missing:
             if peer == self._view.me:
@@ -328,18 +328,22 @@ class StopBarriers:
             raised.done.pop(self._view.me, None)
             self._send_requests(raised)
         else:
-            raised.is_answered = True
+            self._answer(raised)
             if raised.client == NO_CLIENT:
                 self._view.outbox.enqueue([raised.unit])
                 self.advance_served()
             else:
                 self._view.outbox.put(Reply(client=raised.client, status=ExitStatus.SUCCESS))
 
+    def _answer(self, raised: _RaisedBarrier) -> None:
+        raised.is_answered = True
+        self._view.timers.set((self, raised.unit), None)
+
     def abandon(self, client: int) -> UnitName | None:
         """Give up the unanswered barrier of a hold that disconnected. Return its unit, or None."""
         for unit, raised in self._raised.items():
             if raised.client == client and not raised.is_answered:
-                raised.is_answered = True
+                self._answer(raised)
                 self._view.outbox.enqueue([unit])
                 return unit
         return None
@@ -350,12 +354,6 @@ class StopBarriers:
         if raised is not None and raised.is_answered:
             del self._raised[unit]
             self._view.outbox.enqueue([unit])
-
-    def tick(self) -> None:
-        """Resend the unanswered barriers, because a stream reset loses messages."""
-        for raised in list(self._raised.values()):
-            if not raised.is_answered and raised.repeat_at <= self._view.now:
-                self._send_requests(raised)
 
     # The dependents' side
 
@@ -379,7 +377,7 @@ class StopBarriers:
         )
         propagated, is_back_soon = propagated_stops(view, message.unit), view.row(message.unit).is_wanted
         keeps_targets = (message.is_restart or is_back_soon) and self.mirror_stops.would_cancel(
-            message.unit, propagated
+            message.unit, propagated, lambda name: self._comes_back(served, name)
         )
         # Stop the targets first: their stop jobs show a restarted agent why the dependents are stopping.
         for target in map(
@@ -394,26 +392,51 @@ class StopBarriers:
                 continue
             if self._is_stopping_first(name, message.unit) or self._has_alternative(name, message.unit):
                 continue
-            is_observed = not view.observed(name).is_gone or view.jobs.is_being_started(name)
-            note = self.note_stopped_by if is_observed else self.mirror_stops.note_unobserved
-            note(name, message.unit)
             if message.unit in stop_after(view, name):
-                if self._may_stop(name):
-                    view.jobs.stop(name)
+                self.stop_with(name, message.unit)
                 self._unawaited[name] = None
-            elif self._may_stop(name):
-                served.jobs[view.jobs.stop(name, self._stop_done)] = None
+            elif self._comes_back(served, name):
+                self._spare(served, name)
+            elif (job := self.stop_with(name, message.unit, self._stop_done)) is not None:
+                served.jobs[job] = None
         view.outbox.enqueue([message.unit])
         return self._serve_further(served)
+
+    def _comes_back(self, served: _ServedBarrier, unit: UnitName) -> bool:
+        """Whether a dependent is down or going down, and has a job that starts it after a restart."""
+        seen = self._view.observed(unit)
+        is_waiting = seen.job == "start" and (seen.is_still or seen.active == "deactivating")
+        return served.is_restart and (is_waiting or seen.job in RESTART_JOBS)
+
+    def _spare(self, served: _ServedBarrier, unit: UnitName) -> None:
+        view = self._view
+        if unit not in served.spared:
+            served.spared[unit] = None
+            self.note_stopped_by(unit, served.unit)
+            view.outbox.enqueue([unit])  # its permit closes the gate
+
+    def stop_with(self, unit: UnitName, provider: UnitName, on_done: OnDone | None = None) -> int | None:
+        """Stop a unit until a provider is up again, even if it only may have started. Return a new job."""
+        view = self._view
+        is_observed = not view.observed(unit).is_gone or view.jobs.is_being_started(unit)
+        (self.note_stopped_by if is_observed else self.mirror_stops.note_unobserved)(unit, provider)
+        return self.stops.force(unit, on_done)
+
+    def keep_stopping(self, unit: UnitName, provider: UnitName, on_done: OnDone | None = None) -> int | None:
+        """Like stop_with(), unless the unit is down or on its way there. Call this at every change."""
+        seen = self._view.observed(unit)
+        is_stopping = seen.active == "deactivating" or seen.job == "stop" or seen.is_unclear
+        if seen.is_down or is_stopping or self._view.jobs.is_being_stopped(unit):
+            return None
+        return self.stop_with(unit, provider, on_done)
 
     def _repeat_unawaited_stop(self, unit: UnitName) -> None:
         """Request a stop job again that was lost, or that had to wait for the unit's own barrier."""
         view, observed = self._view, self._view.observed(unit)
-        has_job = bool(observed.job) or view.jobs.is_being_stopped(unit)
         if unit not in self._stopped_by or observed.is_down or unit in view.stop_failed:
             self._unawaited.pop(unit, None)
-        elif observed.is_up and not has_job and not self.is_awaited(unit):
-            view.jobs.stop(unit)
+        elif observed.is_up and not observed.job and not self.is_awaited(unit):
+            self.keep_stopping(unit, self._stopped_by[unit])
 
     def _stop_done(self, done: JobDone) -> None:
         """Continue with the barrier that requested a stop job, unless that barrier has ended."""
@@ -440,6 +463,11 @@ class StopBarriers:
         served.awaits_log = self._must_catch_up(served)
         if served.awaits_log or self._awaits_ordered_stops(served):
             return
+        if any(name in view.open_gates or view.jobs.is_stale(name) for name in served.spared):
+            return  # its start may pass the gate before that is closed
+        for name in served.spared:
+            if view.observed(name).job == "start":  # otherwise PID 1 might skip a start that found it open
+                view.jobs.run("start", gate_of(name))
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_deferred(served.unit)
         del self._served[(served.peer, served.unit)]
@@ -509,29 +537,15 @@ class StopBarriers:
         """Repeat the stop of each dependent whose stop job failed or was canceled by a start job."""
         propagated = propagated_stops(self._view, served.unit)
         for name in units:
-            observed = self._view.observed(name)
-            is_stopping = observed.is_down or observed.active == "deactivating" or observed.job == "stop"
             raised = self._raised[name] if self._is_stopping_first(name, served.unit) else None
-            has_job = (
-                raised is not None
-                and raised.client != NO_CLIENT
-                and bool(observed.job or not raised.is_answered)
-            )
-            is_ours = (
-                name in propagated or self._view.is_shutting_down
-            )  # during a shutdown, the controller requests no stop jobs
-            needs_stop = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
-            if needs_stop and not observed.is_unclear and self._may_stop(name):
-                self.note_stopped_by(name, served.unit)
-                served.jobs[self._view.jobs.stop(name, self._stop_done)] = None
-
-    def _may_stop(self, unit: UnitName) -> bool:
-        """Whether a dependent may get a stop job now.
-
-        A dependent that kept running after a stop job has no hold any more, so is_clear() raises its
-        barrier.
-        """
-        return not self._view.observed(unit).is_up or self.is_clear(unit)
+            has_client = raised is not None and raised.client != NO_CLIENT
+            has_job = has_client and (bool(self._view.observed(name).job) or self.is_awaited(name))
+            # During a shutdown, the life cycle requests no stop jobs.
+            is_due = (name in propagated or self._view.is_shutting_down) and not has_job
+            if is_due and self._comes_back(served, name):
+                self._spare(served, name)
+            elif is_due and (job := self.keep_stopping(name, served.unit, self._stop_done)) is not None:
+                served.jobs[job] = None
 
     def _is_stopping_first(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether ``unit`` already has its own barrier, and its stop propagates to the provider."""
@@ -578,7 +592,7 @@ class StopBarriers:
             if self._boot(served.peer) != served.boot:
                 del self._served[key]
                 self._view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
-            elif served.awaits_log:
+            elif served.awaits_log or served.spared:
                 self._serve_further(served)
 
     def _boot(self, node: NodeName) -> str:

@@ -10,9 +10,8 @@ from collections.abc import Iterable
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import SCSI_DISK
 from synod.model.data import shared_path
-from synod.model.disk_rules import allowed_nodes
 from synod.model.reservations import why_unreserved
-from synod.model.rows import Row
+from synod.model.rows import Row, allowed_nodes
 from synod.model.shared_storage import guards_late_writes, may_write_late, storage_of
 from synod.model.state import ClusterState
 from synod.model.unit_state import may_have_disk

@@ -35,24 +35,14 @@ class Freezing:
         self._inert: Final[dict[UnitName, None]] = {}
         view.share_inert(self._inert)
         self._has_begun = False
-        self._thaw_at: Usec | None = None
         self._recovered_at = Usec(0)
         self._kill_at: dict[UnitName, Usec] = {}
         """When each frozen unit whose disk still returns errors is killed."""
 
     @property
-    def deadline(self) -> Usec | None:
-        """When a thaw is repeated."""
-        return self._thaw_at
-
-    @property
     def is_recovering(self) -> bool:
         """Whether a stop may hang only because the disks have yet to return from the same outage."""
         return self._has_begun or self._view.now < self._recovered_at
-
-    def tick(self) -> None:
-        """Let reconcile() repeat a thaw."""
-        self._thaw_at = None
 
     def choose(self, left: Iterable[UnitName]) -> list[UnitName]:
         """List those units that are to be frozen, of all that are left at the kill age.
@@ -79,7 +69,7 @@ class Freezing:
         self._inert.clear()
         if self._has_begun:
             self._inert.update(dict.fromkeys(filter(self._is_inert, left)))
-        if self._thaw_at is None and (view.frozen_units or self._kill_at):
+        if (view.frozen_units or self._kill_at) and view.timers.at(self) is None:
             self._kill_at = {one: at for one, at in self._kill_at.items() if one in view.frozen_units}
             for unit in list(view.frozen_units):
                 self._end_freeze(unit)
@@ -101,7 +91,7 @@ class Freezing:
         may_continue = view.grant(owner) is not None and is_covered
         if not (may_continue or self._has_lost(owner) or view.is_shutting_down or view.is_leaving):
             return
-        self._thaw_at = Usec(view.now + REPEAT_USEC)
+        view.after(self, REPEAT_USEC)
         # A database whose save fails may never exit. Its disk may return a little later than the cluster.
         if may_continue and self._has_failing_disk(owner):
             if view.now < self._kill_at.setdefault(unit, Usec(view.now + RECOVERY_USEC)):

@@ -11,12 +11,14 @@ Invariants:
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.stops import Stops
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.busy_mounts import BusyMounts
 from synod.engine.fencing.freezing import Freezing
@@ -37,18 +39,18 @@ class StopFailures:
     def __init__(
         self,
         view: NodeView,
+        stops: Stops,
         lease: Lease,
         freezing: Freezing,
         proposals: Proposals,
         voters: Callable[[], tuple[NodeName, ...]],
     ) -> None:
         self._view = view
+        self._stops = stops
         self._lease = lease
         self._freezing = freezing
         self._proposals = proposals
         self._voters = voters
-        self._check_at: dict[UnitName, Usec] = {}
-        """The units that should have stopped and have not, each with the time of its next check."""
         self._failures: dict[UnitName, int] = {}
         """The number of stop jobs that each unit has survived. The second failure raises an alarm."""
         self._stop_failed: dict[UnitName, None] = {}
@@ -58,11 +60,6 @@ class StopFailures:
         """The units because of which this node must fence itself."""
         self.busy_mounts: Final = BusyMounts(view)
         self.proofs: Final = StopProofs(view, self.busy_mounts)
-
-    @property
-    def deadline(self) -> Usec | None:
-        """The time of the next check."""
-        return min(self._check_at.values()) if self._check_at else None
 
     def problem(self, unit: UnitName) -> str:
         """Return why a unit cannot be stopped; "" unless a stop command or a repeated stop has failed."""
@@ -79,7 +76,7 @@ class StopFailures:
         elif result == "error" and self._view.jobs.is_stop(job) and not (seen.is_down or seen.is_unclear):
             # PID 1 has not tried the stop, so it is repeated after the pause, and is no reason for a reset.
             self._stop_failed[seen.unit] = None
-            self._check_at[seen.unit] = Usec(self._view.now + TIMEOUT_USEC)
+            self._check_later(seen.unit)
 
     def other_stop_ended(self, unit: UnitName) -> None:
         """Check a unit that is up after a stop job of somebody else. PID 1 tries only once in a shutdown."""
@@ -101,7 +98,7 @@ class StopFailures:
         if unit in self._stop_failed:
             return
         self._stop_failed[unit] = None
-        self._check_at[unit] = Usec(self._view.now + TIMEOUT_USEC)
+        self._check_later(unit)
         self._failures[unit] = self._failures.get(unit, 0) + 1
         if self._failures[unit] > 1:
             self._escalate(unit, f"it is still active after a stop job{self.busy_mounts.describe(unit)}")
@@ -116,8 +113,8 @@ class StopFailures:
         if self._failures.get(unit) == 1 and self.busy_mounts.has_signalled(unit):
             self._stop_failed.pop(unit, None)
             self._view.outbox.enqueue(self._view.owners_of(unit))
-            if self._view.is_shutting_down:  # the controller then requests no job
-                self._view.jobs.stop(unit)
+            if self._view.is_shutting_down:  # the life cycle then requests no job
+                self._stops.force(unit)
 
     def reconcile(self, unit: UnitName) -> None:
         """Check whether a unit that is down has left processes behind."""
@@ -125,7 +122,7 @@ class StopFailures:
         if self._is_starting_again(seen):
             self._alarms.pop(unit, None)  # another failure raises the alarm again, which ends the request
         if seen.is_down and seen.is_populated and self._view.grant(unit) is not None:
-            self._check_at.setdefault(unit, Usec(self._view.now + TIMEOUT_USEC))
+            self._view.after((self, unit), TIMEOUT_USEC, partial(self._check, unit))
         elif seen.is_down:
             self._forget(unit)
 
@@ -136,11 +133,13 @@ class StopFailures:
     def is_cured(self, unit: UnitName) -> bool:
         """Whether a unit has stopped, or is up and no longer has to stop."""
         seen = self._view.observed(unit)
-        stays_up = seen.is_up and unit not in self._check_at and not self._view.jobs.is_being_stopped(unit)
+        is_checked = self._view.timers.at((self, unit)) is not None
+        stays_up = seen.is_up and not is_checked and not self._view.jobs.is_being_stopped(unit)
         return seen.is_still or stays_up
 
     def _forget(self, unit: UnitName) -> None:
-        for known in (self._check_at, self._failures, self._alarms, self._stop_failed):
+        self._view.timers.set((self, unit), None)
+        for known in (self._failures, self._alarms, self._stop_failed):
             known.pop(unit, None)
         self._require_fencing(unit, is_required=False)
 
@@ -153,22 +152,23 @@ class StopFailures:
         if not self._lease.is_abandoned:
             self._view.set_self_fencing(is_self_fencing=bool(self._fence_for))
 
-    def tick(self) -> None:
-        """Raise the alarm for units with leftover processes, and let failed stops be retried."""
-        view = self._view
-        for unit in [unit for unit, check_at in self._check_at.items() if check_at <= view.now]:
-            self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)
-            seen = view.observed(unit)
-            is_searching = any(self._awaits_first_search(one.unit) for one in (seen, *seen.parts))
-            if is_searching or self.proofs.is_first_check(unit) or self._is_starting_again(seen):
-                continue
-            if seen.is_down:
-                self._check_remains(seen)
-            elif unit in self._stop_failed:
-                del self._stop_failed[unit]
-                view.outbox.enqueue([unit])
-            elif view.observed(unit).is_up and not view.jobs.is_being_stopped(unit):
-                self._forget(unit)  # its stop is no longer wanted
+    def _check_later(self, unit: UnitName) -> None:
+        self._view.timers.set((self, unit), Usec(self._view.now + TIMEOUT_USEC), partial(self._check, unit))
+
+    def _check(self, unit: UnitName) -> None:
+        """Raise the alarm for a unit with leftover processes, or let a failed stop be retried."""
+        view, seen = self._view, self._view.observed(unit)
+        self._check_later(unit)
+        is_searching = any(self._awaits_first_search(one.unit) for one in (seen, *seen.parts))
+        if is_searching or self.proofs.is_first_check(unit) or self._is_starting_again(seen):
+            return
+        if seen.is_down:
+            self._check_remains(seen)
+        elif unit in self._stop_failed:
+            del self._stop_failed[unit]
+            view.outbox.enqueue([unit])
+        elif seen.is_up and not view.jobs.is_being_stopped(unit):
+            self._forget(unit)  # its stop is no longer wanted
 
     def _awaits_first_search(self, unit: UnitName) -> bool:
         """Whether the users of a mount are being killed. The node must not fence itself meanwhile."""

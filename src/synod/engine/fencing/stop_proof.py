@@ -15,6 +15,7 @@ Invariants:
 """
 
 from dataclasses import dataclass, field, replace
+from functools import partial
 from shlex import quote
 from typing import Final
 
@@ -34,7 +35,6 @@ SEARCH_USEC: Final = Usec(5 * USEC_PER_SEC)
 
 @dataclass(slots=True)
 class _Unproved:
-    read_at: Usec
     search_at: dict[UnitName, Usec] = field(default_factory=dict)
     """The earliest time of the next check, for each OCF unit and each mount that has been checked."""
 
@@ -46,11 +46,6 @@ class StopProofs:
         self._view = view
         self._busy_mounts = busy_mounts
         self._unproved: dict[UnitName, _Unproved] = {}
-
-    @property
-    def deadline(self) -> Usec | None:
-        """The time of the next read."""
-        return min([one.read_at for one in self._unproved.values()]) if self._unproved else None
 
     def observe(self, seen: LocalUnit) -> LocalUnit:
         """Return a state that the host has reported, as the engine must see it (invariants 1 and 2)."""
@@ -66,7 +61,8 @@ class StopProofs:
             self._unproved.pop(unit, None)
             return seen
         if unit not in self._unproved:
-            self._unproved[unit] = _Unproved(Usec(view.now + READ_USEC))
+            self._unproved[unit] = _Unproved()
+            view.timers.set((self, unit), Usec(view.now + READ_USEC), partial(self._read, unit))
         return replace(seen, is_populated=True)
 
     def _mark(self, seen: LocalUnit) -> None:
@@ -88,13 +84,11 @@ class StopProofs:
         """Whether is_first_check() holds for any unit."""
         return any(map(self.is_first_check, self._unproved))
 
-    def tick(self) -> None:
-        """Read the units again."""
-        for unit, known in self._unproved.items():
-            if known.read_at <= self._view.now:
-                known.read_at = Usec(self._view.now + READ_USEC)
-                if not self._view.jobs.is_stale(unit):
-                    self._view.jobs.invalidate(unit)
+    def _read(self, unit: UnitName) -> None:
+        if unit in self._unproved:
+            self._view.after((self, unit), READ_USEC, partial(self._read, unit))
+            if not self._view.jobs.is_stale(unit):
+                self._view.jobs.invalidate(unit)
 
     def reconcile(self) -> None:
         """Repeat the checks that are due. This needs no log, so that a node that is cut off does it too."""

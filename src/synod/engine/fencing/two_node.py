@@ -13,7 +13,7 @@ off (switch_off.py). An orderly departure causes no tie: the voter becomes a lea
 
 In a cluster of two machines, a node that has lost its partner is *alone* until it has the proof. The end of
 a lease could never be committed there. So the nodes use no watchdogs, and each keeps running and recovering
-the units for which it has grants (docs/safety.md, 3.19; units/in_place.py).
+the units for which it has grants (docs/safety.md, 3.19; units/exclusive.py).
 """
 
 from typing import Final

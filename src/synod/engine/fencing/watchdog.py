@@ -35,6 +35,7 @@ from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec, sooner
 from synod.engine.context.lease_state import LEASE_TRANSITIONS, LeaseInput, LeaseState
+from synod.engine.context.stops import Stops
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.forced_stop import ForcedStops
 from synod.engine.fencing.lease import Lease
@@ -71,10 +72,17 @@ class WatchdogControl:
     """Owns the watchdog's deadline, the lease file in /run, and the view's fields for lease and watchdog."""
 
     def __init__(
-        self, view: NodeView, lease: Lease, need: LeaseNeed, units: ExclusiveUnits, until: Usec | None
+        self,
+        view: NodeView,
+        stops: Stops,
+        lease: Lease,
+        need: LeaseNeed,
+        units: ExclusiveUnits,
+        until: Usec | None,
     ) -> None:
         """``until`` is the deadline that an earlier agent has left; None if the watchdog is disarmed."""
         self._view = view
+        self._stops = stops
         self._lease = lease
         self._need = need
         self._units = units
@@ -272,12 +280,7 @@ class WatchdogControl:
             return False
         live = [unit for unit in view.specs if view.is_exclusive(unit) and not view.observed(unit).is_still]
         for unit in live:
-            seen = view.observed(unit)
-            is_stopping = (
-                seen.job == "stop" or seen.active == "deactivating" or view.jobs.is_being_stopped(unit)
-            )
-            if not seen.is_down and not seen.is_unclear and not is_stopping and unit not in view.stop_failed:
-                view.jobs.stop(unit)
+            self._stops.demand(unit, is_ordered=False)
         if live or view.enforced_locks or self.may_fire:
             return False
         stem, _, count = view.boot.partition("+")

@@ -90,8 +90,7 @@ class FloatingUnits:
         self._claimed: Final[dict[UnitName, None]] = {}
         self._independent: Final[dict[UnitName, None]] = {}
         view.share_floating(self._claimed, self._independent)
-        self.deadline: Usec | None = None
-        """When reconcile() must be called."""
+        self._wake: Usec | None = None
         self._is_refused = False
 
     def set_refused(self, *, is_refused: bool) -> None:
@@ -110,9 +109,13 @@ class FloatingUnits:
 
     def reconcile(self) -> None:
         """Take the next step for each group, and send the offers that have changed."""
-        view, self.deadline = self._view, None
-        if not (self._specs or self._groups) or not (view.are_units_read and view.is_member):
-            return
+        view, self._wake = self._view, None
+        if (self._specs or self._groups) and view.are_units_read and view.is_member:
+            self._advance_groups()
+        view.timers.set(self, self._wake)
+
+    def _advance_groups(self) -> None:
+        view = self._view
         self.contacts.refresh()
         if self._is_outdated:
             self._regroup()
@@ -136,7 +139,7 @@ class FloatingUnits:
 
     def _wake_at(self, moment: int | None) -> None:
         if moment is not None and self._view.now < moment < _LASTING:
-            self.deadline = sooner(self.deadline, Usec(moment))
+            self._wake = sooner(self._wake, Usec(moment))
 
     def _regroup(self) -> None:
         view, known = self._view, {frozenset(group.specs): group for group in self._groups}
@@ -191,7 +194,7 @@ class FloatingUnits:
         self._follow_requests(group, others)
         wanted = [unit for unit in group.specs if self._is_wanted(group, unit)]
         for unit in group.specs:
-            members.follow(unit, is_wanted=is_informed and group.claim is Claim.HOLDING and unit in wanted)
+            members.follow(unit)
         fitness = members.fitness(group.specs, wanted)
         election = Election(
             me=view.me,

@@ -1,28 +1,30 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts and stops this node's instances of floating units, in the order of their dependencies.
+"""The permit of floating units: this node's claim to their group.
 
 The units of a group run on one node, so their order follows from the states in PID 1, without a quorum or a
-peer. Failures are counted and paced as for per-node instances (units/instance_recovery.py).
+peer. Failures are counted and paced as for per-node instances (units/retries.py).
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_NOTICE, MessageId
+from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
-from synod.engine.protocol.events import JobDone
 from synod.engine.units.gates import Gates
-from synod.engine.units.instance_recovery import InstanceRecovery
+from synod.engine.units.instance import Instance
+from synod.engine.units.life_cycle import Goal, LifeCycle
 from synod.engine.units.node_checks import NodeChecks
-from synod.model.commands import Desired
+from synod.engine.units.retries import Retries
+from synod.model.commands import Desired, Release
 from synod.model.rows import Grant
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, hold_of
+from synod.model.unit_state import AUTO_RESTART
 from synod.planner.units.floating import obstacle
 
 
@@ -35,33 +37,40 @@ class Fitness(IntEnum):
     READY = 2
 
 
+@dataclass(slots=True)
+class _Run:
+    revision: int
+    """The unit's revision when its last attempt began."""
+    is_unblocked: bool = False
+    """Whether the units before it let it start."""
+
+
 class Members:
     """The floating units of this node."""
 
     def __init__(
         self,
         view: NodeView,
+        life: LifeCycle,
         gates: Gates,
         barriers: StopBarriers,
         readiness: Readiness,
         start_check: StartCheck,
-        recovery: InstanceRecovery,
+        retries: Retries,
         checks: NodeChecks,
-        is_deferred: Callable[[UnitName], bool],
+        proposals: Proposals,
     ) -> None:
-        """``is_deferred`` tells whether an administrator may have stopped a unit, unknown to the log."""
         self._view = view
+        self._life = life
         self._gates = gates
         self._barriers = barriers
         self._readiness = readiness
         self._start_check = start_check
-        self._recovery: Final = recovery
+        self._retries = retries
         self._checks = checks
-        self._is_deferred = is_deferred
-        self._attempted: dict[UnitName, int] = {}
-        """The units that have run under the present claim, each with its revision then."""
-        self._ended: dict[UnitName, None] = {}
-        """Those of them whose end has been counted as a failure."""
+        self._proposals = proposals
+        self._running: dict[UnitName, _Run] = {}
+        """The units that the present claim wants to run."""
 
     # Whether units can run here
 
@@ -90,7 +99,7 @@ class Members:
         if not has_files or view.has_outdated_files or view.observed(unit).load == "masked":
             return False
         here = self._checks.here(self._checks.awaited)
-        return not (self._recovery.is_pausing(unit) or obstacle(view.state, view.row(unit), here))
+        return not (self._retries.is_pausing(unit) or obstacle(view.state, view.row(unit), here))
 
     def _fails_check(self, spec: UnitSpec) -> bool:
         return bool(self._checks.rules_out(spec)) and not self._view.row(spec.unit).is_left_alone
@@ -136,20 +145,18 @@ class Members:
 
     def ruled_out_until(self, unit: UnitName) -> int:
         """Return when the failures of a unit cease to count against this node."""
-        return self._recovery.ruled_out_until(unit)
+        return self._retries.ruled_out_until(unit)
 
     def forget_failures(self, units: Collection[UnitName]) -> None:
         """Let this node be tried again at once."""
-        self._recovery.reset(units)
+        self._retries.reset(units)
 
     # Running a group
 
-    def follow(self, unit: UnitName, *, is_wanted: bool) -> None:
-        """Count the end of a unit that is to run here as a failure, unless a stop job has caused it."""
+    def follow(self, unit: UnitName) -> None:
+        """Count the restarts that systemd has made."""
         if unit in self._view.specs and not self._view.observed(unit).is_unclear:
-            is_wanted = is_wanted and unit in self._attempted and unit not in self._barriers.stopped_by
-            if self._recovery.reconcile(unit, is_wanted=is_wanted):
-                self._ended[unit] = None
+            self._retries.follow(unit)
 
     def run(
         self,
@@ -202,89 +209,65 @@ class Members:
         )
 
     def _run(self, unit: UnitName, *, is_unblocked: bool) -> None:
-        view, seen, revision = self._view, self._view.observed(unit), self._view.row(unit).revision
+        view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
         if seen.is_unclear or unit not in view.specs:
             return
-        if seen.job == "stop" or view.jobs.is_being_stopped(unit) or self._is_deferred(unit):
-            self._gates.close(unit)
-        elif self.is_alive(unit):
-            self._attempted.setdefault(unit, revision)
-            if not seen.is_down:
-                self._open(unit)
-            self._stop_parts(unit)
-        elif is_unblocked and self._is_due(unit):
-            self._open(unit)
-            self._start(unit)
-        elif not is_unblocked:
-            self._gates.close(unit)
+        instance, run = self._life.instance(unit), self._running.setdefault(unit, _Run(row.revision))
+        run.is_unblocked = is_unblocked
+        if not seen.is_down:
+            run.revision = row.revision
+        if not self._life.advance(instance, self, Goal.RUN):
+            return
+        self.keep_gate(instance)
+        if unit in view.open_gates and not view.jobs.is_stale(unit) and self._life.start(instance):
+            run.revision = row.revision
+            self._retries.begin(unit)
+            text = f"Starting '{unit}', for which this node was elected."
+            view.outbox.report(MessageId.UNIT_STARTED, PRIORITY_NOTICE, text, unit)
 
-    def _is_due(self, unit: UnitName) -> bool:
-        """Whether a unit that is down may start. Only a stop job ends its hold, so else it has failed."""
-        view, row, hold = self._view, self._view.row(unit), self._view.observed(hold_of(unit))
-        if view.jobs.is_stale(unit) or view.jobs.is_stale(hold.unit):
-            return False
-        if self._attempted.get(unit) != row.revision or view.observed(unit).job == "start":
-            return True
-        has_ended = unit in self._ended or unit in self._barriers.stopped_by or hold.is_gone
-        return has_ended and not row.is_paused
+    def keep_gate(self, instance: Instance) -> None:
+        """Set the gate. It is closed if this node's own annotation no longer lets the unit float."""
+        view, unit = self._view, instance.unit
+        has_begun = instance.is_starting or not view.observed(unit).is_down
+        is_open = view.specs[unit].is_floating and (has_begun or self._running[unit].is_unblocked)
+        is_open = is_open and self._proposals.proposed_state(unit) is not Desired.STOPPED
+        self._gates.set(unit, Grant(instance=0, node=view.me, epoch=EPOCH_NONE), is_open=is_open)
 
-    def _open(self, unit: UnitName) -> None:
-        """Open a gate, unless this node's own annotation no longer lets the unit float."""
-        view = self._view
-        self._gates.set(
-            unit, Grant(instance=0, node=view.me, epoch=EPOCH_NONE), is_open=view.specs[unit].is_floating
-        )
-
-    def _start(self, unit: UnitName) -> None:
-        view = self._view
-        self._attempted[unit] = view.row(unit).revision
-        self._ended.pop(unit, None)
-        self._barriers.forget_stopped_by(unit)
-        view.jobs.run("start", unit, self._start_done)
-        self._recovery.note_start(unit)
-        text = f"Starting '{unit}', for which this node was elected."
-        view.outbox.report(MessageId.UNIT_STARTED, PRIORITY_NOTICE, text, unit)
-
-    def _start_done(self, done: JobDone) -> None:
-        unit = done.unit.unit
-        if done.refusal or done.result in ("error", "dependency"):
-            # The unit has not run, so neither its state nor its hold shows this failure.
-            reason = done.refusal or f"its start job ended with result '{done.result}'"
-            self._recovery.lose(unit, reason, rules_out_node=True)
-        elif not done.unit.is_up:
-            self._view.jobs.invalidate(hold_of(unit))  # the hold's start may not have been observed yet
+    def ended(self, instance: Instance, end: Release) -> None:
+        """Start the unit again, unless it was meant to end. A user's stop has ended the wish to run it."""
+        unit, row, run = instance.unit, self._view.row(instance.unit), self._running.get(instance.unit)
+        if run is None:
+            self._retries.recovers(instance, end)  # a fault counts, although the claim has ended
+            self._life.drop(unit)
+            return
+        was_stopped = instance.fault is None and (end.had_stop_job or instance.attempt.had_stop_job)
+        is_due = run.revision != row.revision
+        if is_due or ((was_stopped or self._retries.recovers(instance, end)) and not row.is_paused):
+            self._life.renew(instance)
+        elif instance.fault is None:
+            self.keep_gate(instance)
+        elif self._view.observed(unit).job == "start":
+            self._life.renew(instance)
 
     # Stopping
 
     def stop(self, specs: Mapping[UnitName, UnitSpec], units: Collection[UnitName]) -> None:
         """Stop some units of a group, each after those among them that need it or are ordered after it."""
-        view, edges = self._view, self._view.state.edges
+        edges = self._view.state.edges
         for unit in units:
             self._gates.close(unit)
-            self._attempted.pop(unit, None)
-            self._ended.pop(unit, None)
+            if self._running.pop(unit, None) is not None:
+                self._life.reset(unit)
         order = {unit: place for place, unit in enumerate(specs)}
-        for unit in filter(self.is_alive, units):
-            seen = view.observed(unit)
+        for unit in units:
             later = (*edges.before.get(unit, ()), *edges.needed_by.get(unit, ()))
-            if any(one in units and order[one] > order[unit] and self._is_in_the_way(one) for one in later):
-                continue
-            is_left_to_pid1 = view.is_shutting_down and not view.is_rescuing
-            is_stopping = seen.job in DOWN_JOBS or view.jobs.is_being_stopped(unit) or is_left_to_pid1
-            if seen.is_unclear or is_stopping or unit in view.stop_failed:
-                continue
-            if seen.is_down and not (seen.job == "start" and view.jobs.is_being_started(unit)):
-                self._stop_parts(unit)
-            elif seen.active != "deactivating" and self._barriers.is_clear(unit):
-                view.jobs.stop(unit)
-
-    def _stop_parts(self, unit: UnitName) -> None:
-        """Stop the parts of a unit that is down. PID 1 does so only for a stop job of that unit."""
-        view, seen = self._view, self._view.observed(unit)
-        for part in seen.parts if seen.is_down and not seen.job else ():
-            is_stopping = part.job in DOWN_JOBS or view.jobs.is_being_stopped(part.unit)
-            if part.is_up and not (is_stopping or part.unit in view.stop_failed):
-                view.jobs.stop(part.unit)
+            if not self.is_alive(unit):
+                if self._life.find(unit) is not None and unit not in self._life.granted:
+                    self._life.advance(self._life.instance(unit), self, Goal.STOP)
+            elif not any(
+                one in units and order[one] > order[unit] and self._is_in_the_way(one) for one in later
+            ):
+                self._life.advance(self._life.instance(unit), self, Goal.STOP)
 
     def _is_in_the_way(self, unit: UnitName) -> bool:
         """Whether a stop must be waited for. A unit that cannot be stopped must not keep its group down."""

@@ -24,10 +24,12 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
+from synod.engine.jobs.intents import Intents, Sign
 from synod.engine.jobs.request_state import JobInput, JobState, PendingGate, RequestState
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import GateRequest
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.exclusive import GrantPermit
+from synod.engine.units.life_cycle import LifeCycle
 from synod.model.commands import Desired, SetDesired
 
 NO_START: Final = ("", "stop")
@@ -44,15 +46,22 @@ class Cancellations:
     """Distinguishes a start job that a user has canceled from a job that the cluster has ended."""
 
     def __init__(
-        self, view: NodeView, causes: StopCauses, exclusive: ExclusiveController, proposals: Proposals
+        self,
+        view: NodeView,
+        causes: StopCauses,
+        life: LifeCycle,
+        exclusive: GrantPermit,
+        intents: Intents,
+        proposals: Proposals,
     ) -> None:
         self._view = view
         self._causes = causes
+        self._life = life
         self._exclusive = exclusive
+        self._intents = intents
         self._proposals = proposals
         self._followed: dict[UnitName, PendingGate] = {}
-        """Waiting gates whose start job is watched. The controller must not repeat a start that is canceled.
-        """
+        """Waiting gates whose start job is watched."""
         self._passed: dict[UnitName, PendingGate] = {}
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
@@ -60,8 +69,6 @@ class Cancellations:
 
         The value is whether the gate was open at that time, so that the unit may have begun to start.
         """
-        exclusive.defer_starts_of(self._followed)
-        exclusive.defer_starts_of(self._dropped)
         view.share_past_gate(self._passed)
 
     def passed(self, gate: PendingGate) -> None:
@@ -76,7 +83,8 @@ class Cancellations:
         cancellation.
         """
         if unit in self._passed:
-            self._dropped[unit] = self._exclusive.is_open(unit)
+            self._dropped[unit] = unit in self._view.open_gates
+            self._intents.suspect(unit, Sign.PASSED_JOB)
         if unit in self._followed or unit in self._passed:
             self._view.jobs.invalidate(unit)
 
@@ -104,8 +112,8 @@ class Cancellations:
             return
         seen = self._view.observed(unit)
         if seen.is_gone and seen.was_skipped:
-            self._exclusive.reset_run(unit)
-        self._view.outbox.enqueue([unit])
+            self._life.reset(unit)
+        self._intents.dismiss(unit, Sign.PASSED_JOB)
 
     def _revert_if_canceled(self, gate: PendingGate) -> bool:
         """Revert the request if the unit had not begun to start, and return whether it was canceled.
@@ -123,18 +131,18 @@ class Cancellations:
     def is_canceled(self, gate: PendingGate) -> bool:
         """Whether the start job of a waiting gate is gone: replaced by a stop, canceled, or timed out."""
         unit = gate.unit
-        is_past = self._exclusive.is_open(unit) and not self._view.observed(unit).is_still
+        is_past = unit in self._view.open_gates and not self._view.observed(unit).is_still
         is_gone = self._is_gone(gate, is_past=is_past or self._exclusive.is_starting(unit))
         if gate.job_state is not JobState.UNSEEN:
             self._followed[unit] = gate
+            self._intents.suspect(unit, Sign.WAITING_JOB)
         elif self._followed.get(unit) is gate:
             self._unfollow(unit)
         return is_gone
 
     def _unfollow(self, unit: UnitName) -> None:
         del self._followed[unit]
-        if self._view.observed(unit).is_gone:
-            self._view.outbox.enqueue([unit])
+        self._intents.dismiss(unit, Sign.WAITING_JOB)
 
     def _is_gone(self, gate: PendingGate, *, is_past: bool) -> bool:
         """Advance the gate's ``JobState``; return whether the job was canceled and can be reverted now.
@@ -234,7 +242,6 @@ def _ignore_job(gate: PendingGate) -> None:
 class _LingeringGate:
     unit: UnitName
     text: str
-    until: Usec
     is_rechecked: bool = False
 
 
@@ -245,18 +252,10 @@ class LingeringGates:
         self._view = view
         self._lingering_gates: dict[int, _LingeringGate] = {}
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When the first gate has lingered long enough."""
-        if not self._lingering_gates:
-            return None
-        return min(
-            (gate.until for gate in self._lingering_gates.values() if not gate.is_rechecked), default=None
-        )
-
     def keep(self, client: int, unit: UnitName, text: str) -> None:
         """Delay the reply to a gate."""
-        self._lingering_gates[client] = _LingeringGate(unit, text, Usec(self._view.now + LINGER_USEC))
+        self._lingering_gates[client] = _LingeringGate(unit, text)
+        self._view.timers.set((self, client), Usec(self._view.now + LINGER_USEC))
 
     def gone(self, client: int) -> None:
         """Forget a client that has disconnected."""
@@ -273,7 +272,9 @@ class LingeringGates:
             elif gate.unit in view.open_gates or (gate.is_rechecked and not view.jobs.is_stale(gate.unit)):
                 del self._lingering_gates[client]
                 view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS, text=gate.text))
-            elif not gate.is_rechecked and gate.until <= view.now:  # PID 1's update may be late
+            elif (
+                not gate.is_rechecked and view.timers.at((self, client)) is None
+            ):  # PID 1's update may be late
                 gate.is_rechecked = True
                 view.jobs.invalidate(gate.unit)
         return joined

@@ -24,6 +24,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.graph import starts_after_follower
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.jobs.intents import LOCAL_STOP_USEC
 from synod.engine.jobs.prefetch import Prefetch
 from synod.engine.jobs.request_state import (
     PendingAwait,
@@ -52,8 +53,6 @@ A single node reports a new instance of a template first. The others report it a
 """
 COLOCATION_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """How long a start waits for the start of a colocated unit, which may be in the same transaction."""
-LOCAL_STOP_USEC: Final = Usec(86400 * USEC_PER_SEC)
-"""How long the request is retried for a stop that has been carried out on this node only."""
 AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
 """How long a start request of the boot is retried: the other voters may boot more slowly than this node."""
 

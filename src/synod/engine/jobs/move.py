@@ -12,7 +12,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import Usec, format_span, sooner
+from synod.base.usec import Usec, format_span
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.graph import all_dependencies
 from synod.engine.dependencies.readiness import Readiness
@@ -63,14 +63,6 @@ class MoveReplies:
         self._start_check = start_check
         self._is_quorate = is_quorate
         self._waits: dict[int, _Wait] = {}
-
-    @property
-    def deadline(self) -> Usec | None:
-        """The earliest time at which a wait fails or times out."""
-        first = None
-        for wait in self._waits.values():
-            first = sooner(first, wait.fail_at or wait.deadline)
-        return first
 
     def moved(self, client: int, command: MoveUnit, *, is_waiting: bool) -> None:
         """Tell a client what its move does. Call this when the command has just been applied."""
@@ -132,10 +124,6 @@ class MoveReplies:
         """Forget a client that has disconnected."""
         self._waits.pop(client, None)
 
-    def tick(self) -> None:
-        """End the waits whose deadlines have passed."""
-        self.reconcile()
-
     def reconcile(self) -> None:
         """Reply to the clients whose units have moved or cannot move, and show progress to the others."""
         now = self._view.now
@@ -154,6 +142,8 @@ class MoveReplies:
             elif wait.deadline <= now:
                 text = f"no progress for {format_span(wait.timeout_usec)}, but the units may still move"
                 self._end(client, ExitStatus.TIMEOUT, f"{text}: {result.text}")
+        ends = (wait.fail_at or wait.deadline for wait in self._waits.values())
+        self._view.timers.set(self, min(ends) if self._waits else None)
 
     def _evaluate(self, wait: _Wait) -> CheckResult:
         """Return the outlook of a whole move."""

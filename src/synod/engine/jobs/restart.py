@@ -10,14 +10,16 @@ following cases, so the agent watches the job itself:
 - A stop job that replaces a start causes no call either, because the hold starts only after its unit.
 """
 
+from functools import partial
+
 from synod.base.ids import UnitName
 from synod.base.usec import NEVER, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
+from synod.engine.jobs.intents import Intents, Sign
 from synod.engine.jobs.request_state import PendingGate
-from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model.commands import Desired
 from synod.model.transaction import is_stopped_since
@@ -31,14 +33,14 @@ class Restarts:
         self,
         view: NodeView,
         start_check: StartCheck,
-        exclusive: ExclusiveController,
+        intents: Intents,
         causes: StopCauses,
         proposals: Proposals,
         unfinished: UnfinishedRestarts,
     ) -> None:
         self._view = view
         self._start_check = start_check
-        self._exclusive = exclusive
+        self._intents = intents
         self._causes = causes
         self._proposals = proposals
         self._unfinished = unfinished
@@ -47,12 +49,6 @@ class Restarts:
         """Restarts that began while a required unit was down, with the applied log index at that time."""
         self._unchecked: dict[UnitName, None] = {}
         """Restarts that this agent found in progress before its state was current."""
-        self._dropped: dict[UnitName, tuple[Usec, int]] = {}
-        """Units whose job was canceled, until they are read again: when the job began, and the revision.
-
-        The time is NEVER for a start job, which the agent may not have observed.
-        """
-        exclusive.defer_starts_of(self._dropped)
         self._unprepared: dict[UnitName, None] = {}
         """Restarting units that wait until the oneshot units that they require have been requested again."""
         start_check.share_unprepared(self._unprepared)
@@ -110,9 +106,8 @@ class Restarts:
         or have been stopped since. If the unit should not run here, only an automatic restart needs none.
         """
         view, is_automatic = self._view, self._unfinished.is_automatic_at_gate(unit)
-        may_stay = not view.is_exclusive(unit) or (view.row(unit).is_wanted and view.grant(unit) is not None)
-        if view.is_floating(unit):
-            may_stay = view.row(unit).is_wanted and unit in view.claimed
+        is_here = view.grant(unit) is not None or unit in view.claimed
+        may_stay = not view.is_placed(unit) or (is_here and view.row(unit).is_wanted)
         if not may_stay or self._proposals.proposed_state(unit) is Desired.STOPPED:
             return is_automatic
         return (is_automatic or unit in self._begun) and not self.pulls(unit)
@@ -125,39 +120,20 @@ class Restarts:
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Record that PID 1 dropped a job. A job that timed out (``is_late``) is not a stop request."""
         view, begun = self._view, self._begun.get(unit)
-        if begun is None and self._exclusive.is_open(unit) and view.observed(hold_of(unit)).is_down:
-            begun = NEVER
-        if (
-            begun is None
-            or is_late
-            or unit in self._dropped
-            or not (view.grant(unit) or unit in view.claimed)
-        ):
+        if begun is None and unit in view.open_gates and view.observed(hold_of(unit)).is_down:
+            begun = NEVER  # a start job, which the agent may not have observed
+        if begun is None or is_late or self._intents.has(unit, Sign.BEGUN_JOB):
             return
-        if self._causes.of(unit, Phase.STARTING, begun) is StopCause.USER:
-            self._dropped[unit] = (begun, view.row(unit).revision)
-            self._causes.recheck(unit)
+        is_here = view.grant(unit) is not None or unit in view.claimed
+        if is_here and self._causes.of(unit, Phase.STARTING, begun) is StopCause.USER:
+            verdict = partial(self._is_canceled_by_user, unit, begun)
+            self._intents.check(unit, Sign.BEGUN_JOB, view.row(unit).revision, verdict)
 
-    def is_rechecking(self, unit: UnitName) -> bool:
-        """Whether a start or restart that had begun was canceled, and the unit is being read again."""
-        return unit in self._dropped
-
-    def take_ended(self) -> dict[UnitName, int]:
-        """Return the units whose start or restart a user has canceled, each with its revision at that time.
-
-        Each cancellation is returned only once.
-        """
-        view, ended = self._view, dict[UnitName, int]()
-        for unit in list(self._dropped):
-            if (cause := self._causes.rechecked(unit)) is None:
-                continue
-            (begun, revision), seen = self._dropped.pop(unit), view.observed(unit)
-            view.outbox.enqueue([unit])
-            is_stopped = _is_stopped(seen, is_restart=begun != NEVER)
-            is_by_user = cause is self._causes.of(unit, Phase.STARTING, begun) is StopCause.USER
-            if is_stopped and is_by_user and seen.load != "masked":
-                ended[unit] = revision
-        return ended
+    def _is_canceled_by_user(self, unit: UnitName, begun: Usec, cause: StopCause) -> bool:
+        seen = self._view.observed(unit)
+        is_stopped = _is_stopped(seen, is_restart=begun != NEVER) and seen.load != "masked"
+        is_by_user = cause is self._causes.of(unit, Phase.STARTING, begun) is StopCause.USER
+        return is_stopped and is_by_user and self._intents.may_request_stop(unit)
 
 
 def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:

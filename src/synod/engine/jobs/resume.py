@@ -13,9 +13,9 @@ from synod.base.ids import UnitName
 from synod.engine.context.saved_state import NO_GATE, SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.jobs.cancel import Cancellations
+from synod.engine.jobs.intents import Intents, Sign
 from synod.engine.jobs.request_state import PendingGate, RequestState
 from synod.engine.jobs.stale_awaits import StaleAwaits
-from synod.engine.units.exclusive import ExclusiveController
 from synod.model.saved_state import SavedGate
 
 
@@ -26,7 +26,7 @@ class Resumption:
         self,
         view: NodeView,
         saved: SavedStates,
-        exclusive: ExclusiveController,
+        intents: Intents,
         cancellations: Cancellations,
         stale_awaits: StaleAwaits,
     ) -> None:
@@ -38,8 +38,9 @@ class Resumption:
         self._committed: dict[UnitName, int] = {}
         """Units whose gate has yet to repeat a committed request, with its log index; 0 if it has no entry.
         """
-        self._undecided = dict.fromkeys(self._found)
-        exclusive.defer_starts_of(self._undecided)
+        self._intents = intents
+        for unit in self._found:
+            intents.suspect(unit, Sign.SAVED_GATE)
 
     @property
     def is_pending(self) -> bool:
@@ -115,5 +116,5 @@ class Resumption:
         self._allow_start(unit)
 
     def _allow_start(self, unit: UnitName) -> None:
-        self._undecided.pop(unit, None)
+        self._intents.dismiss(unit, Sign.SAVED_GATE)
         self._view.outbox.enqueue([unit])

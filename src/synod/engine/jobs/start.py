@@ -31,6 +31,7 @@ from synod.engine.dependencies.start_check import CheckResult, Outlook, StartChe
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.jobs.cancel import NO_START, Cancellations, LingeringGates
 from synod.engine.jobs.desired_state import BootRequests, DesiredStateProposer, GracePeriod
+from synod.engine.jobs.intents import Intents
 from synod.engine.jobs.prefetch import Prefetch
 from synod.engine.jobs.request_state import (
     STATUS_USEC,
@@ -48,8 +49,9 @@ from synod.engine.jobs.wait import StartWait, StopWait
 from synod.engine.jobs.waiters import Waiters
 from synod.engine.protocol.effects import Extend
 from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
-from synod.engine.units.exclusive import ExclusiveController
-from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.exclusive import GrantPermit
+from synod.engine.units.life_cycle import LifeCycle
+from synod.engine.units.per_node import NodePermit
 from synod.model.commands import Desired, StopReason
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
@@ -76,8 +78,10 @@ class StartRequests:
         readiness: Readiness,
         start_check: StartCheck,
         stop_causes: StopCauses,
-        exclusive: ExclusiveController,
-        per_node: PerNodeController,
+        life: LifeCycle,
+        intents: Intents,
+        exclusive: GrantPermit,
+        per_node: NodePermit,
         mirrors: Mirrors,
         proposals: Proposals,
         prefetch: Prefetch,
@@ -86,17 +90,16 @@ class StartRequests:
         self._view = view
         self._readiness = readiness
         self._start_check = start_check
+        self._life = life
         self._exclusive = exclusive
         self._per_node = per_node
         self._mirrors = mirrors
         self.grace: Final = GracePeriod(view)
         self._boot = BootRequests(view, proposals, per_node.pending)
-        self.cancellations: Final = Cancellations(view, stop_causes, exclusive, proposals)
+        self.cancellations: Final = Cancellations(view, stop_causes, life, exclusive, intents, proposals)
         self.stale_awaits: Final = StaleAwaits(view, mirrors)
-        self.restarts: Final = Restarts(
-            view, start_check, exclusive, stop_causes, proposals, per_node.restarts
-        )
-        self._resumption = Resumption(view, saved, exclusive, self.cancellations, self.stale_awaits)
+        self.restarts: Final = Restarts(view, start_check, intents, stop_causes, proposals, life.restarts)
+        self._resumption = Resumption(view, saved, intents, self.cancellations, self.stale_awaits)
         self.waiters: Final = Waiters(view, mirrors, self._resumption)
         self._proposer = DesiredStateProposer(
             view, readiness, start_check, proposals, prefetch, self.stale_awaits, self.waiters
@@ -112,12 +115,10 @@ class StartRequests:
         self._changed: dict[UnitName, None] = {}
         """Units that have changed since the last call of reconcile()."""
 
-    @property
-    def deadline(self) -> Usec | None:
-        """The earliest time at which a request needs attention."""
-        lingering = self._lingering_gates.deadline
+    def _next_time(self) -> Usec | None:
+        """Return the earliest time at which a request needs attention."""
         if not self.waiters.waiting:
-            return lingering
+            return None
         waiting = self.waiters.waiting.values()
         times = [request.grace_until for request in waiting if request.grace_until > self._view.now]
         times += [
@@ -127,7 +128,6 @@ class StartRequests:
         ]
         times += [request.propose_at for request in waiting if request.propose_at != NEVER]
         times += [self._check_at] if self._is_check_postponed else []
-        times += [lingering] if lingering is not None else []
         return min((*times, *(request.deadline for request in waiting)))
 
     def handle(self, client: int, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> None:
@@ -262,7 +262,7 @@ class StartRequests:
         """
         unit = request.unit
         return request.job in NO_START or (
-            self._exclusive.is_starting(unit) and not self._exclusive.is_open(unit)
+            self._exclusive.is_starting(unit) and unit not in self._view.open_gates
         )
 
     def _dismiss(self, client: int, request: GateRequest) -> None:
@@ -315,7 +315,7 @@ class StartRequests:
             # PID 1 does not skip this agent's start at an open gate. To repeat that start would loop.
             is_passing = unit in view.open_gates and view.jobs.is_being_started(unit)
             if not is_passing and not (view.is_current and view.row(unit).desired is Desired.STOPPED):
-                self._per_node.wanted_at_boot(unit)
+                self._per_node.start_later(unit)
             self._boot.add(request.unit)
             # Without After=, the boot does not wait for the unit's awaits.
             self.stale_awaits.inherit(request.unit, is_of_boot=True)
@@ -344,6 +344,7 @@ class StartRequests:
                 self._reconcile_request(request, may_check=may_check or not request.is_checked)
         self.cancellations.reconcile(self.waiters.waiting)
         self._proposer.unlogged_starts.reconcile(self.waiters.waiting)
+        self._view.timers.set(self, self._next_time(), self._time_out)
 
     def _reconcile_request(self, request: PendingRequest, *, may_check: bool) -> None:
         request.unpark()
@@ -381,8 +382,8 @@ class StartRequests:
         self.restarts.gate_committed(gate)
         if self.cancellations.is_rechecking(gate):
             return
-        if self._exclusive.is_open(unit):
-            self._exclusive.gate_passed(unit)
+        if unit in self._view.open_gates:
+            self._life.gate_passed(unit)
             self.cancellations.passed(gate)
             self.waiters.end(gate, ExitStatus.SUCCESS, "")
         elif is_tied(self._view, unit):
@@ -474,7 +475,7 @@ class StartRequests:
         else:
             self.waiters.show(request, text)
 
-    def tick(self) -> None:
+    def _time_out(self) -> None:
         """Fail the requests that have timed out."""
         for request in list(self.waiters.waiting.values()):
             if request.deadline <= self._view.now:

@@ -13,7 +13,7 @@ is committed for a stop that the cluster caused, for a stop of a per-node unit, 
 A stop that has a local cause, such as a dependency in [Unit], is the loss of the instance, and is recovered.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
@@ -22,23 +22,22 @@ from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals, alarm
-from synod.engine.context.saved_state import NO_HOLD, SavedStates
+from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.restart_deps import RestartDependencies
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
-from synod.engine.jobs.desired_state import LOCAL_STOP_USEC
-from synod.engine.jobs.restart import Restarts
-from synod.engine.jobs.stop_inactive import PendingStarts, is_unplaced
+from synod.engine.jobs.intents import Intents, Sign
+from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.protocol.effects import FollowStop, Reply
 from synod.engine.protocol.events import StopFollowed
 from synod.engine.protocol.requests import HoldRequest
 from synod.engine.units.controllers import Controllers
-from synod.engine.units.exclusive_state import RunState
+from synod.engine.units.instance import RunState
+from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.on_exit import ExitReporter
-from synod.model.commands import Desired, SetDesired, UnitExited
-from synod.model.saved_state import SavedExclusiveRun, SavedHold
-from synod.model.state import Change
+from synod.model.commands import UnitExited
+from synod.model.saved_state import SavedExclusiveRun
 from synod.model.stop_origin import OriginKind, StopOrigin
 from synod.model.unit_state import hold_of, subject_of
 
@@ -61,7 +60,8 @@ class StopRequests:
         controllers: Controllers,
         proposals: Proposals,
         saved: SavedStates,
-        restarts: Restarts,
+        life: LifeCycle,
+        intents: Intents,
         exit_reporter: ExitReporter,
         pending_starts: PendingStarts,
         restart_deps: RestartDependencies,
@@ -69,45 +69,23 @@ class StopRequests:
         self._view = view
         self._barriers = barriers
         self._causes = causes
-        self._exclusive = exclusive = controllers.exclusive
+        self._exclusive = controllers.exclusive
         self._per_node = controllers.per_node
         self._proposals = proposals
         self._saved = saved
-        self._restarts = restarts
+        self._life = life
+        self._intents = intents
         self._exit_reporter = exit_reporter
         self._pending_starts = pending_starts
         self._restart_deps = restart_deps
-        self._committed = dict.fromkeys(map(hold_of, saved.committed_holds))
-        """Holds that are still stopping, and whose stop request is committed.
-
-        If such a hold calls again, as after a restart of the agent, a second entry could undo a later start.
-        """
-        self._only_here: dict[UnitName, int] = {}
-        """Units that stop here before their stop request is committed, each with its revision then."""
-        exclusive.defer_starts_of(self._only_here)
-        self._replaced: dict[UnitName, Usec] = {}
-        """Units for which a user's stop job was replaced by another job, each with a deadline.
-
-        Until the deadline the controller leaves a new start job alone, so that its gate can make a request.
-        """
-        exclusive.share_replaced_stops(self._replaced)
-        self._resumed: dict[UnitName, bool] = {}
+        self._resumed: dict[UnitName, bool] = view.unit_table()
         """The units that resume() has seen, each with whether it still waits for the origin of a stop."""
-        self._committing: dict[int, tuple[UnitName, Usec]] = {}
-        self._early: dict[int, tuple[HoldRequest, Usec, StopCause | None]] = {}
+        self._committing: dict[int, UnitName] = {}
+        self._early: dict[int, tuple[HoldRequest, StopCause | None]] = {}
         """Requests that arrived before this agent knew the cluster's state or its own units.
 
-        Each has a deadline, and the cause of the stop if that was known when the request arrived.
+        Each has the cause of the stop if that was known when the request arrived.
         """
-
-    @property
-    def deadline(self) -> Usec | None:
-        """The earliest timeout of a request."""
-        replaced = self._replaced
-        if not self._committing and not self._early and not replaced:
-            return None
-        committing = [until for _, until in self._committing.values()]
-        return min((*committing, *replaced.values(), *(until for _, until, _ in self._early.values())))
 
     def handle(self, client: int, request: HoldRequest) -> None:
         """Accept a hold's request."""
@@ -117,52 +95,24 @@ class StopRequests:
         if self._view.can_classify_stops or is_urgent:
             self._classify(client, request, cause)
         else:
-            self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), cause)
+            self._early[client] = request, cause
+            self._limit_wait(client)
 
     def reconcile(self) -> None:
-        """Classify early requests as soon as possible, and commit the stops for which no hold has called."""
+        """Classify early requests as soon as possible."""
         if self._early and self._view.can_classify_stops:
             early, self._early = self._early, {}
-            for client, (request, _, cause) in early.items():
+            for client, (request, cause) in early.items():
                 self._classify(client, request, cause)
-        for unit, revision in self._restarts.take_ended().items():
-            self._stop_without_hold(unit, revision)
-        for unit, revision in self._pending_starts.take_ended():
-            self._only_here[unit] = revision
-            self._commit(unit, revision, partial(self._pending_starts.finish_stop, unit))
+        self._intents.reconcile()
         self._restart_deps.reconcile()
-        for hold in [hold for hold in self._committed if self._is_over(hold)]:
-            del self._committed[hold]
-            self._saved.save(subject_of(hold), NO_HOLD)
-        # If the lease is expiring, do not wait for the commit: the stop needs the remaining time.
-        self._stop_locally(
-            [
-                client
-                for client, (unit, _) in self._committing.items()
-                if self._view.must_stop_for_lease(unit)
-            ]
-        )
-
-    def _stop_without_hold(self, unit: UnitName, revision: int) -> None:
-        """Commit a stop that has ended a start or a restart. The hold makes no request in that case."""
-        if unit not in self._only_here and not self._is_committing(unit) and self._may_request_stop(unit):
-            self._only_here[unit] = revision
-            self._commit(unit, revision, lambda: None)
-
-    def may_be_stopped(self, unit: UnitName) -> bool:
-        """Whether a user has stopped a unit here, or may have, and the log does not record that yet."""
-        return self._proposals.proposed_state(unit) is Desired.STOPPED or self._restarts.is_rechecking(unit)
-
-    def _is_committing(self, unit: UnitName) -> bool:
-        return any(name == unit for name, _ in self._committing.values())
-
-    def _is_over(self, hold: UnitName) -> bool:
-        seen = self._view.observed(hold)
-        return self._view.are_units_read and seen.active != "deactivating" and not seen.is_unclear
+        for client, unit in list(self._committing.items()):
+            if self._view.must_stop_for_lease(unit):  # the stop needs the remaining time
+                self._stop_locally(client)
 
     def _classify(self, client: int, request: HoldRequest, cause: StopCause | None) -> None:
-        unit = request.unit
-        spec = self._view.spec(unit)
+        unit, spec = request.unit, self._view.spec(request.unit)
+        self._view.timers.set((self, client), None)
         if spec is None or not self._view.is_member:
             # The unit is no longer annotated, or there is no cluster, so it has no dependents elsewhere.
             self._barriers.raise_(unit, client)
@@ -172,15 +122,16 @@ class StopRequests:
             # running.
             self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
-        is_new = request.job == "stop" and not request.is_masked and hold_of(unit) not in self._committed
+        is_new = request.job == "stop" and not request.is_masked and not self._intents.is_committed(unit)
         cause = cause or self._causes.of_hold(request)
         if cause is StopCause.LOCAL and request.origin is not None and not request.is_masked:
             self._recover(unit, request.origin)
         elif is_new and not spec.is_placed:
             self._note_instance_stop(unit, cause)
-        if is_new and cause is StopCause.USER and spec.is_placed and self._may_request_stop(unit):
-            self._committing[client] = (unit, Usec(self._view.now + COMMIT_USEC))
-            self._commit(unit, self._view.row(unit).revision, self._on_commit(client, unit))
+        if is_new and cause is StopCause.USER and spec.is_placed and self._intents.may_request_stop(unit):
+            self._committing[client] = unit
+            self._limit_wait(client)
+            self._intents.propose(unit, self._view.row(unit).revision, partial(self._committed, client))
         else:
             if request.is_restart or self._causes.of(unit, Phase.RUNNING) is StopCause.DEPENDENCY:
                 self._exit_reporter.expect(unit)
@@ -193,7 +144,7 @@ class StopRequests:
         if cause is StopCause.USER and unit in self._per_node.pending:
             self._per_node.cancel(unit)  # a failed instance still has its hold while it waits for a retry
         elif cause is StopCause.SHUTDOWN and self._view.is_shutting_down:
-            self._per_node.wanted_at_boot(unit)  # the node may return without a boot, as from rescue mode
+            self._per_node.start_later(unit)  # the node may return without a boot, as from rescue mode
 
     def _recover(self, unit: UnitName, origin: StopOrigin) -> None:
         """Let a unit that a local cause stops wait for its annotated provider, or else count as lost.
@@ -204,13 +155,9 @@ class StopRequests:
         self._resumed[unit] = False
         self._causes.follow(unit, origin)
         if not self._causes.note_provider(unit, origin):
-            controller = self._exclusive if self._view.is_exclusive(unit) else self._per_node
             reason = origin.describe(self._view.me)
-            controller.lose(unit, reason, rules_out_node=origin.kind is not OriginKind.ENDED)
-
-    def discard(self, unit: UnitName) -> None:
-        """Drop what is known of a forgotten template instance."""
-        self._resumed.pop(unit, None)
+            self._life.lose(unit, reason, rules_out_node=origin.kind is not OriginKind.ENDED)
+            self._per_node.note_stop(unit, is_by_hand=False)
 
     def resume(self, units: Iterable[UnitName]) -> None:
         """Take up the stops from before this agent's start, before a controller takes them for requests."""
@@ -246,7 +193,9 @@ class StopRequests:
         unit, causes = subject_of(name), self._causes
         is_exclusive = self._view.is_exclusive(unit)
         # A binding stops only a unit that has begun to start.
-        has_begun = self._restarts.is_rechecking(unit) or self._resumed.get(unit, False) or not is_exclusive
+        has_begun = (
+            self._intents.has(unit, Sign.BEGUN_JOB) or self._resumed.get(unit, False) or not is_exclusive
+        )
         if not causes.is_local(name, origin) or (origin.kind is OriginKind.ENDED and not has_begun):
             return
         causes.note_unnamed(name)
@@ -258,11 +207,10 @@ class StopRequests:
         unit, revision = event.unit, self._causes.unfollow(event.unit, event.origin)
         if revision is None or not event.is_named:
             return
-        if not (self._view.is_exclusive(unit) or self._view.is_floating(unit)):
+        if not self._view.is_placed(unit):
             self._per_node.cancel(unit)
-        elif unit not in self._only_here and not self._is_committing(unit):
-            self._only_here[unit] = revision  # the grant may be released by now
-            self._commit(unit, revision, lambda: None)
+        elif not self._intents.is_proposed(unit):
+            self._intents.propose(unit, revision)  # the grant may be released by now
 
     def _is_finished_oneshot(self, request: HoldRequest) -> bool:
         """Whether the request is for the stop of an instance that has completed.
@@ -281,78 +229,41 @@ class StopRequests:
         """
         self._pending_starts.job_dropped(unit)
         self._causes.job_dropped(unit)
-        is_instance = unit in self._view.specs and not self._view.is_exclusive(unit)
-        is_instance = is_instance and not self._view.is_floating(unit)
+        is_instance = unit in self._view.specs and not self._view.is_placed(unit)
         if is_instance and not is_late and self._causes.of(unit, Phase.QUEUED) is StopCause.USER:
             self._causes.read_origin(unit)  # restart.py does so for an exclusive unit
             self._per_node.note_stop(unit, is_by_hand=True)  # unless that finds a local cause
-        is_requested = hold_of(unit) in self._committed or self._is_committing(unit)
+        is_requested = self._intents.is_committed(unit) or unit in self._committing.values()
         if is_requested and not self._view.jobs.is_own_stop(unit):
-            self._replaced[unit] = Usec(self._view.now + COMMIT_USEC)
+            self._life.spare_start(unit, Usec(self._view.now + COMMIT_USEC))
         is_reported = self._exclusive.is_starting(unit) and self._view.observed(unit).is_still
         grant, spec = self._view.grant(unit), self._view.spec(unit)
         if is_late and grant is not None and spec is not None and spec.on_failure and not is_reported:
             exited = UnitExited(unit=unit, node=self._view.me, epoch=grant.epoch, has_failed=True)
             self._proposals.put(exited, lambda _: None)
 
-    def _may_request_stop(self, unit: UnitName) -> bool:
-        """Whether a user's stop here changes the desired state: the unit is or was here, or is nowhere."""
-        row, me = self._view.row(unit), self._view.me
-        has_ended_here = not row.grants and row.failure is not None and row.failure.node == me
-        is_here = row.grant_on(me) is not None or has_ended_here
-        is_here = is_here or (row.is_floating and (unit in self._view.claimed or not row.running_on))
-        return row.desired is not Desired.STOPPED and (is_here or is_unplaced(row))
+    def _limit_wait(self, client: int) -> None:
+        self._view.after((self, client), COMMIT_USEC, partial(self._time_out, client))
 
-    def _on_commit(self, client: int, unit: UnitName) -> Callable[[], None]:
-        def done() -> None:
-            if self._committing.pop(client, None) is not None:
-                self._barriers.raise_(unit, client)
-
-        return done
-
-    def _commit(self, unit: UnitName, revision: int, done: Callable[[], None]) -> None:
-        def settled(change: Change | None) -> None:
-            if not self._is_over(hold_of(unit)):
-                self._committed[hold_of(unit)] = None
-                self._saved.save(unit, SavedHold(is_committed=True))
-            done()
-            was_late = self._only_here.pop(unit, None) is not None
-            if change is None or (change.refusal and (was_late or self._view.row(unit).is_wanted)):
-                why = change.refusal if change is not None else "it was not committed in time"
-                text = f"The stop of '{unit}' was dropped: {why}."
-                self._view.outbox.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
-            # Reset the run even if the stop was committed, because a later start request may be applied in
-            # the same step.
-            self._exclusive.reset_run(unit)
-
-        # Always pass the revision, so that the log refuses this stop if a newer request was committed.
-        set_desired = SetDesired(unit=unit, desired=Desired.STOPPED, node=self._view.me, revision=revision)
-        self._proposals.put(set_desired, settled, timeout_usec=LOCAL_STOP_USEC)
-
-    def tick(self) -> None:
-        """Stop waiting for the requests that were not committed in time."""
-        for unit in [unit for unit, until in self._replaced.items() if until <= self._view.now]:
-            del self._replaced[unit]
-            self._view.outbox.enqueue([unit])
-        for client, (request, until, cause) in list(self._early.items()):
-            if until > self._view.now:
-                continue
-            if self._view.are_units_read or self._view.must_stop_for_lease(request.unit):
-                del self._early[client]
-                self._classify(client, request, cause)
-            else:  # the unit's local dependents are not known yet; the hold's own timeout limits the wait
-                self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), cause)
-        self._stop_locally(
-            [client for client, (_, until) in self._committing.items() if until <= self._view.now]
-        )
-
-    def _stop_locally(self, clients: list[int]) -> None:
-        for client in clients:
-            unit, _ = self._committing.pop(client)
-            self._only_here[unit] = self._view.row(unit).revision
-            text = f"Stopping '{unit}' on this node only: the stop request was not committed in time."
-            self._view.outbox.report(MessageId.REQUEST_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
+    def _committed(self, client: int) -> None:
+        if (unit := self._committing.pop(client, None)) is not None:
+            self._view.timers.set((self, client), None)
             self._barriers.raise_(unit, client)
+
+    def _time_out(self, client: int) -> None:
+        if client in self._committing:
+            self._stop_locally(client)
+        elif client in self._early:
+            if self._view.are_units_read or self._view.must_stop_for_lease(self._early[client][0].unit):
+                self._classify(client, *self._early.pop(client))
+            else:  # the unit's local dependents are not known yet; the hold's own timeout limits the wait
+                self._limit_wait(client)
+
+    def _stop_locally(self, client: int) -> None:
+        unit = self._committing.pop(client)
+        text = f"Stopping '{unit}' on this node only: the stop request was not committed in time."
+        self._view.outbox.report(MessageId.REQUEST_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
+        self._barriers.raise_(unit, client)
 
     def gone(self, client: int) -> None:
         """Handle a hold that has timed out and disconnected. PID 1 stops the unit without the barrier."""

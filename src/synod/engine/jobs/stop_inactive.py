@@ -6,7 +6,7 @@ the unit later in spite of the stop. While the start is pending, the agent there
 *pending target* (synod-pending@) active. That target is PartOf= the unit, so a stop job for the unit stops
 the target too. A stopped target therefore shows that a user has stopped the unit, even to the next agent.
 
-An exclusive unit that has no node, or whose nodes are being tried in turn, is pending on every node.
+An exclusive or floating unit is pending on every node while it has none, or its nodes are tried in turn.
 
 Two rules keep the cluster's own jobs from being taken for a user's stop:
 
@@ -15,7 +15,8 @@ Two rules keep the cluster's own jobs from being taken for a user's stop:
    target again.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -25,28 +26,14 @@ from synod.engine.context.saved_state import NO_PENDING_TARGET, SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
+from synod.engine.jobs.intents import Intents, Sign, is_retried, is_unplaced
 from synod.engine.units.controllers import Controllers
-from synod.model.rows import Row
+from synod.engine.units.retries import Retries
 from synod.model.saved_state import SavedPendingTarget
 from synod.model.unit_state import pending_of
 
 WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The delay before the target is started for a unit that has not run here. Most starts end sooner."""
-
-
-def is_unplaced(row: Row) -> bool:
-    """Whether an exclusive unit should run and has no grant, or only one for another attempt.
-
-    A pre-existing instance needs no grant. The stop of a surplus one must not stop the others.
-    """
-    is_missing = not row.found and (not row.grants or _is_retried(row))
-    return row.is_wanted and not row.is_per_node and is_missing
-
-
-def _is_retried(row: Row) -> bool:
-    """Whether a unit is not up, and its failures have ruled out a node."""
-    counts = row.fail_counts.items()
-    return any(one.retries or row.is_given_up_on(node) for node, one in counts) and not row.is_seen_up
 
 
 class PendingStarts:
@@ -58,6 +45,8 @@ class PendingStarts:
         barriers: StopBarriers,
         causes: StopCauses,
         controllers: Controllers,
+        retries: Retries,
+        intents: Intents,
         proposals: Proposals,
         saved: SavedStates,
     ) -> None:
@@ -65,29 +54,17 @@ class PendingStarts:
         self._barriers = barriers
         self._causes = causes
         self._controllers = controllers
+        self._retries = retries
+        self._intents = intents
         self._proposals = proposals
         self._saved = saved
-        self._start_at: dict[UnitName, Usec] = {}
-        """When the target of each waiting unit will be started, the earliest first."""
         self._starting: dict[UnitName, SavedPendingTarget] = {}
         """Targets that are being started, with the state to save when they are active."""
         self._failed: dict[UnitName, None] = {}
-        """The units in ``_start_at`` whose target failed to start."""
+        """The units whose target has failed to start, and waits for its timer."""
         self._stopping: dict[UnitName, None] = {}
-        self._user_stops: dict[UnitName, bool] = {}
-        """Detected stops of exclusive units, and whether each stop request has been proposed."""
-        controllers.exclusive.defer_starts_of(self._user_stops)
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next target is to be started."""
-        return next(iter(self._start_at.values()), None)
-
-    def tick(self) -> None:
-        """Start the targets of the units that still wait."""
-        while (first := self.deadline) is not None and first <= self._view.now:
-            unit = next(iter(self._start_at))
-            self._start_target(unit, self._expected(unit))
+        self._suspected: dict[UnitName, None] = {}
+        """The units whose target has stopped, until the intent has ended."""
 
     def note(self, units: Iterable[UnitName]) -> None:
         """Apply rule 1 to all queued units. A job of the cluster may end before a postponed unit's turn."""
@@ -98,7 +75,7 @@ class PendingStarts:
     def reconcile(self, units: Iterable[UnitName]) -> None:
         """Detect stops before the controller starts these units, and start or stop their targets."""
         for unit in units if self._view.are_units_read else ():
-            if unit not in self._user_stops and not self._can_skip(unit):
+            if unit not in self._suspected and not self._can_skip(unit):
                 self._reconcile_unit(unit)
 
     def _can_skip(self, unit: UnitName) -> bool:
@@ -108,15 +85,15 @@ class PendingStarts:
             return False
         if self._saved.pending_target(unit).is_active:
             return False
-        is_known = unit in self._start_at or unit in view.live_units
-        is_elsewhere = view.is_exclusive(unit) and view.grant(unit) is None
+        is_known = view.timers.at((self, unit)) is not None or unit in view.live_units
+        is_elsewhere = view.is_placed(unit) and view.grant(unit) is None
         return is_known or (is_elsewhere and not is_unplaced(view.row(unit)))
 
     def _has_run(self, unit: UnitName) -> bool:
         """Whether a unit waits after a stop or a failure, so that its target is due at once."""
-        if unit in self._barriers.stopped_by or self._controllers.per_node.recovery.is_pausing(unit):
+        if unit in self._barriers.stopped_by or self._retries.is_pausing(unit):
             return True
-        return self._view.grant(unit) is None and _is_retried(self._view.row(unit))
+        return self._view.grant(unit) is None and is_retried(self._view.row(unit))
 
     def _reconcile_unit(self, unit: UnitName) -> None:
         view, target = self._view, pending_of(unit)
@@ -151,7 +128,7 @@ class PendingStarts:
 
     def _forget(self, unit: UnitName) -> None:
         """Ignore the state of a unit's target: a job that was not a user's stop may have reached it."""
-        if unit not in self._user_stops:
+        if unit not in self._suspected:
             self._starting.pop(unit, None)
             self._saved.save(unit, NO_PENDING_TARGET)
 
@@ -171,7 +148,7 @@ class PendingStarts:
         if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
             return NO_PENDING_TARGET
         row, grant = view.row(unit), view.grant(unit)
-        is_pending = self._controllers.of(unit).is_pending(unit) or (grant is None and is_unplaced(row))
+        is_pending = self._controllers.is_pending(unit) or (grant is None and is_unplaced(row))
         # With hundreds of jobs, PID 1 may receive the agent's start job much later.
         if not is_pending or view.jobs.is_being_started(unit):
             return NO_PENDING_TARGET
@@ -184,7 +161,7 @@ class PendingStarts:
         if expected != self._starting.get(unit, self._saved.pending_target(unit)):
             self._forget(unit)
         if expected == NO_PENDING_TARGET:
-            self._start_at.pop(unit, None)
+            self._view.timers.set((self, unit), None)
             self._failed.pop(unit, None)
             self._stop_target(unit)
         elif unit in self._starting:
@@ -197,10 +174,13 @@ class PendingStarts:
             # would cause another reconcile.
             self._start_target(unit, expected)
         else:
-            self._start_at.setdefault(unit, Usec(view.now + WAIT_USEC))
+            self._start_later(unit)
+
+    def _start_later(self, unit: UnitName) -> None:
+        self._view.after((self, unit), WAIT_USEC, lambda: self._start_target(unit, self._expected(unit)))
 
     def _start_target(self, unit: UnitName, expected: SavedPendingTarget) -> None:
-        self._start_at.pop(unit, None)
+        self._view.timers.set((self, unit), None)
         self._failed.pop(unit, None)
         if expected != NO_PENDING_TARGET:
             self._starting[unit] = expected
@@ -212,7 +192,8 @@ class PendingStarts:
         if target.is_up:
             self._saved.save(unit, expected)
         else:
-            self._start_at[unit], self._failed[unit] = Usec(self._view.now + WAIT_USEC), None
+            self._failed[unit] = None
+            self._start_later(unit)
 
     def _stop_target(self, unit: UnitName) -> None:
         """Stop a target that is no longer needed, unless the unit is being started."""
@@ -224,39 +205,27 @@ class PendingStarts:
             self._view.jobs.run("stop", target.unit)
 
     def _note_stop(self, unit: UnitName) -> None:
-        if self._view.is_exclusive(unit):
-            self._user_stops[unit] = False
-            self._causes.recheck(pending_of(unit))
+        if self._view.is_placed(unit):
+            self._suspected[unit], revision = None, self._saved.pending_target(unit).revision
+            verdict, done = partial(self._is_stopped_by_user, unit), partial(self._finish_stop, unit)
+            self._intents.check(unit, Sign.PENDING_TARGET, revision, verdict, done)
         elif self._view.is_current:
             if self._saved.pending_target(unit).revision == self._view.row(unit).revision:
                 self._controllers.per_node.cancel(unit)
                 self._causes.read_origin(pending_of(unit))  # a local cause brings the instance back
             self._forget(unit)
 
-    def take_ended(self) -> Iterator[tuple[UnitName, int]]:
-        """Yield each unit that a user has stopped, once, with its revision.
+    def _is_stopped_by_user(self, unit: UnitName, cause: StopCause) -> bool | None:
+        view, seen, was = self._view, self._view.observed(unit), self._saved.pending_target(unit)
+        if not view.is_current or seen.is_unclear or seen.job == "stop" or view.jobs.is_own_stop(unit):
+            return None
+        # A unit that had no grant here may have got one since, on any node.
+        row = view.row(unit)
+        is_open = was.epoch == EPOCH_NONE and row.is_wanted and row.revision == was.revision
+        is_same = is_open or self._expected(unit).epoch == was.epoch != EPOCH_NONE
+        return is_same and cause is StopCause.USER
 
-        The caller proposes the stop request, and calls finish_stop() when the proposal has ended.
-        """
-        view = self._view
-        for unit in [unit for unit, is_proposed in self._user_stops.items() if not is_proposed]:
-            seen, was = view.observed(unit), self._saved.pending_target(unit)
-            is_stopping = seen.job == "stop" or view.jobs.is_own_stop(unit)
-            cause = self._causes.rechecked(pending_of(unit))
-            if cause is None or not view.is_current or seen.is_unclear or is_stopping:
-                continue
-            # A unit that had no grant here may have got one since, on any node.
-            row = view.row(unit)
-            is_open = was.epoch == EPOCH_NONE and row.is_wanted and row.revision == was.revision
-            is_same = is_open or self._expected(unit).epoch == was.epoch != EPOCH_NONE
-            if is_same and cause is StopCause.USER:
-                self._user_stops[unit] = True
-                yield unit, was.revision
-            else:
-                self.finish_stop(unit)
-
-    def finish_stop(self, unit: UnitName) -> None:
-        """Record that a detected stop needs no further action."""
-        del self._user_stops[unit]
+    def _finish_stop(self, unit: UnitName) -> None:
+        del self._suspected[unit]
         self._forget(unit)
         self._view.outbox.enqueue([unit])

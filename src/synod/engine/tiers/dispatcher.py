@@ -7,7 +7,6 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.streams import StreamKind
-from synod.base.usec import Usec
 from synod.engine.cluster.log_adapter import LogAdapter
 from synod.engine.components import Components
 from synod.engine.context.view import NodeView
@@ -77,8 +76,6 @@ class Tiers:
         """What the present parent was last told."""
         self._announced_boot = ""
         """The incarnation whose exports the present parent has."""
-        self.deadline: Final[Usec | None] = None
-        """Always None: the parts set their own timers."""
         readiness.observe(self._published)
         view.outbox.share_router(self._route)
 

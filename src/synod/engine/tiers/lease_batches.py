@@ -29,8 +29,6 @@ class LeaseBatches:
         self._collected: dict[NodeName, LeaseRequest] = {}
         self._sent: dict[int, dict[NodeName, LeaseRequest]] = {}
         self._nonce = 0
-        self.deadline: Final[Usec | None] = None
-        """Always None: the batch has a timer."""
 
     def receive_request(self, child: NodeName, message: LeaseRequest) -> None:
         """Add a child's request to the next batch. The leader answers its own children itself."""

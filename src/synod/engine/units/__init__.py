@@ -2,19 +2,19 @@
 """Reconciles this node's units with the grants and the desired state, and reports them to the log.
 
 To *reconcile* a unit is to compare its state in PID 1 with the replicated state, and to take the next step:
-open or close its gate, request a job, or propose a log entry. Start reading at exclusive.py.
+open or close its gate, request a job, or propose a log entry. Start reading at life_cycle.py.
 
-- controllers: passes each unit to the controller of its kind.
-- exclusive, exclusive_state: the controller of units that need a grant, and their state machine.
-- losses: the end of a unit that must stay active, which nobody has requested.
-- in_place: recovers the exclusive units of one of two machines while the other is lost.
-- per_node: the controller of units with Instances=all.
-- instance_recovery, unfinished_restarts: when an instance is started again; restarts in progress.
+- life_cycle, instance, endings: the state machine of an instance, its record, and why it is down.
+- exclusive, per_node: the permits of units that need a grant, and of units with Instances=all.
+- controllers: passes each unit to the permit of its kind.
+- retries, fail_counts: when this node starts an instance again by itself; its failures in the log.
+- unfinished_restarts, oneshots: restarts in progress; per-node units that end with their start.
 - elections: stops the instance of a drained node that keeps a role from moving.
 - gates: the files in /run/synod/grant that let PID 1 start a unit, and start locks.
-- reporter: reports this node, its annotations and the states of its units.
+- reporter, registration, annotations, observations: report this node, its annotations and its units.
 - on_exit: reports exits for OnFailure= and OnSuccess=.
 - health: turns a failed health check into a failure of its unit.
+- node_checks: the results of NodeCheck=.
 - outages, job_notes: whether a unit is down past its time to start; slow and refused jobs.
 - timers: makes up for the missed run of a timer.
 - data: has services watched for data on this node's own disk, and reports it.

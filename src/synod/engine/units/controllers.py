@@ -1,12 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Passes each unit to the controller of its kind: exclusive, or per-node (Instances=all).
+"""Passes each unit to the permit of its kind (life_cycle.py), and publishes whether it is up."""
 
-The two controllers have the same interface but work differently. An exclusive unit runs under a grant from
-the log. A per-node unit needs no grant, so starting or stopping a single instance needs neither a commit nor
-a quorum.
-"""
-
-from typing import Final, Protocol
+from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.context.saved_state import SavedStates
@@ -14,34 +9,27 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
-from synod.engine.units.exclusive import ExclusiveController
-from synod.engine.units.per_node import PerNodeController
-
-
-class Controller(Protocol):
-    """Starts and stops this node's units of one kind."""
-
-    def reconcile(self, unit: UnitName) -> None:
-        """Take the next step from the unit's observed state towards its desired state."""
-
-    def is_pending(self, unit: UnitName) -> bool:
-        """Whether this node will start the unit, which is down, as soon as it can and without a request."""
+from synod.engine.units.exclusive import GrantPermit
+from synod.engine.units.life_cycle import LifeCycle
+from synod.engine.units.per_node import NodePermit
 
 
 class Controllers:
-    """The controllers of both kinds, and the steps that are the same for both."""
+    """The permits of exclusive and of per-node units. engine/floating/ reconciles whole groups."""
 
     def __init__(
         self,
         view: NodeView,
-        exclusive: ExclusiveController,
-        per_node: PerNodeController,
+        life: LifeCycle,
+        exclusive: GrantPermit,
+        per_node: NodePermit,
         publisher: Publisher,
         barriers: StopBarriers,
         start_check: StartCheck,
         saved: SavedStates,
     ) -> None:
         self._view = view
+        self._life = life
         self.exclusive: Final = exclusive
         self.per_node: Final = per_node
         self._publisher = publisher
@@ -51,14 +39,13 @@ class Controllers:
             if record.stopped_by:
                 barriers.note_stopped_by(unit, record.stopped_by)
 
-    def of(self, unit: UnitName) -> Controller:
-        """Return the controller that decides whether a unit may start here.
+    def is_pending(self, unit: UnitName) -> bool:
+        """Whether this node will start a unit that is down as soon as it can, and without a request.
 
         While the adopted and the local annotation differ, a start needs a grant if either makes the unit
-        exclusive. reconcile() uses only the adopted annotation, because the planner makes grants for that
-        annotation alone.
+        exclusive. reconcile() uses only the adopted annotation, because the planner makes grants for that.
         """
-        return self.exclusive if self._view.is_exclusive(unit) else self.per_node
+        return (self.exclusive if self._view.is_exclusive(unit) else self.per_node).is_pending(unit)
 
     def reconcile(self, unit: UnitName) -> None:
         """Reconcile one unit of this node by its adopted annotation, and publish whether it is up."""
@@ -67,12 +54,12 @@ class Controllers:
             self._barriers.forget_stopped_by(unit)
         if spec is None or spec.is_exclusive or unit not in self._view.specs:
             self.exclusive.reconcile(unit)  # a unit that has lost its annotation may still hold a grant
+        elif spec.is_floating:
+            if unit in self._life.granted:
+                self._life.drop(unit)
+            self.per_node.forget(unit)
         else:
-            self.exclusive.forget(unit)
-            if spec.is_floating:
-                self.per_node.forget(unit)  # engine/floating/ reconciles whole groups
-            else:
-                self.per_node.reconcile(unit)
+            self.per_node.reconcile(unit)
         self._publisher.reconcile(unit)
 
     def reconcile_independent(self, units: dict[UnitName, None]) -> None:

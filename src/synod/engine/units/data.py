@@ -18,7 +18,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.protocol.effects import WatchData
 from synod.engine.protocol.events import DataSeen
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.life_cycle import LifeCycle
 from synod.model import data
 from synod.model.data_reports import DATA_LEVEL, Data, ReportData
 
@@ -42,18 +42,17 @@ class LocalData:
     """The data of this node's exclusive services."""
 
     def __init__(
-        self, view: NodeView, proposals: Proposals, start_check: StartCheck, exclusive: ExclusiveController
+        self, view: NodeView, proposals: Proposals, start_check: StartCheck, life: LifeCycle
     ) -> None:
         self._view = view
         self._proposals = proposals
         self._start_check = start_check
-        self._exclusive = exclusive
+        self._life = life
         self._services: Mapping[UnitName, bool] = {}
         self._watches: dict[UnitName, _Watch] = {}
         self._looks = 0
         self._unreported: dict[UnitName, list[Data]] = {}
         """The results that the log may lack, oldest first. A later look need not repeat the evidence."""
-        self._is_reporting = False
         self._delayed: Final[dict[UnitName, None]] = {}
         start_check.share_awaiting_data(self._delayed)
 
@@ -101,7 +100,7 @@ class LocalData:
             self._delayed[unit] = None
         elif watch.answer.is_unreadable:
             self._delayed[unit] = None
-            self._exclusive.fail_start(unit, watch.answer.data.fault)
+            self._life.fail_start(unit, watch.answer.data.fault)
 
     def _is_news(self, found: Data) -> bool:
         """Whether a result would change the log. If it comes too late for that, raise an alarm."""
@@ -118,7 +117,7 @@ class LocalData:
         return False
 
     def _report(self) -> None:
-        if self._is_reporting:
+        if self._proposals.is_pending(self):
             return
         view = self._view
         for unit, results in list(self._unreported.items()):
@@ -130,7 +129,6 @@ class LocalData:
         free = [one.unit for one in news if view.me not in data.bindings(view.row(one.unit))]
 
         def settled(_: object) -> None:
-            self._is_reporting = False
             view.outbox.enqueue(self._unreported)
             for row in map(view.row, free):
                 if view.me in data.bindings(row):
@@ -138,5 +136,4 @@ class LocalData:
                     view.outbox.report(MessageId.UNIT_HAS_DATA, PRIORITY_NOTICE, text, row.unit)
 
         if news:
-            self._is_reporting = True
-            self._proposals.put(ReportData(node=view.me, found=tuple(news)), settled)
+            self._proposals.ensure(self, ReportData(node=view.me, found=tuple(news)), settled)

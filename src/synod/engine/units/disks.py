@@ -14,6 +14,7 @@ The service repeats a failure for as long as it lasts, and reports to each new a
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -22,10 +23,11 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.protocol.events import DiskSeen, DisksSeen
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.endings import PartLosses
+from synod.engine.units.exclusive import GrantPermit
 from synod.engine.units.health import HealthFailures
-from synod.engine.units.losses import PartLosses
-from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.life_cycle import LifeCycle
+from synod.engine.units.per_node import NodePermit
 from synod.engine.units.reservations import LocalReservations, Verdict
 from synod.model import disk_rules
 from synod.model.commands import Desired
@@ -54,8 +56,9 @@ class LocalDisks:
         view: NodeView,
         proposals: Proposals,
         start_check: StartCheck,
-        exclusive: ExclusiveController,
-        per_node: PerNodeController,
+        life: LifeCycle,
+        exclusive: GrantPermit,
+        per_node: NodePermit,
         health: HealthFailures,
         stop_hangs: Callable[[UnitName, str], None],
     ) -> None:
@@ -63,6 +66,7 @@ class LocalDisks:
         self._view = view
         self._proposals = proposals
         self._start_check = start_check
+        self._life = life
         self._exclusive = exclusive
         self._per_node = per_node
         self._health = health
@@ -73,18 +77,14 @@ class LocalDisks:
         self._part_losses = PartLosses()
         self._unwatched: tuple[UnitName, ...] = ()
         self._unreported: dict[UnitName, None] = {}
-        self._is_reporting = False
         self._own_use: dict[UnitName, None] = {}
         """The mounts that use their device here, or have done so within SETTLE_USEC."""
-        self._settled_at: dict[UnitName, Usec] = {}
         self._ready_since: dict[UnitName, Usec] = {}
         """The granted mounts that are down, each with the time since when its providers have been up."""
         self._answer_by: dict[UnitName, Usec] = {}
         """For those that wait for an order: when they give up."""
-        self._look_at: dict[UnitName, Usec] = {}
         self._delayed: Final[dict[UnitName, None]] = {}
         start_check.share_awaiting_disk(self._delayed)
-        self._stop_by: dict[UnitName, Usec] = {}
         self._vanished: dict[UnitName, None] = {}
         """The per-node mounts and the parts that have lost their device while they were mounted."""
         self.reservations: Final = LocalReservations(
@@ -94,13 +94,6 @@ class LocalDisks:
         """The units that have a block device in What=, or a part with one."""
         self._unverified: dict[UnitName, int] = {}
         """The units that may start before their file systems are read, each with the epoch of its grant."""
-
-    @property
-    def deadline(self) -> Usec | None:
-        """The time at which the next wait ends."""
-        if not (self._settled_at or self._look_at or self._stop_by):
-            return None
-        return min([*self._settled_at.values(), *self._look_at.values(), *self._stop_by.values()])
 
     def handle(self, event: DisksSeen, *, is_quorate: bool) -> None:
         """Take a report of synod-disks.service, which covers all mounts that it knows."""
@@ -134,7 +127,7 @@ class LocalDisks:
                 check = f"the I/O check of its part {mount}" if one.part_of else "its I/O check"
                 self._health.fail(unit, f"{check} failed ({one.disk.fault})", is_quorate=is_quorate)
             if one.is_hung:
-                self._stop_by.setdefault(unit, Usec(view.now + spec.health_timeout_usec))
+                view.after((self, "hung", unit), spec.health_timeout_usec, partial(self._check_stop, unit))
 
     def _follow_part(self, owner: UnitName, disk: Disk, *, is_quorate: bool) -> None:
         """Fail a unit whose part has lost its device, unless the cluster is taking the unit away anyway."""
@@ -158,7 +151,7 @@ class LocalDisks:
             del self._vanished[unit]
             is_recovered = row.spec is not None and row.spec.when_failed is Reaction.RECOVER
             if is_recovered and row.desired is not Desired.STOPPED and not row.is_left_alone:
-                self._per_node.wanted_at_boot(unit)
+                self._per_node.start_later(unit)
 
     def _has_other_node(self, unit: UnitName) -> bool:
         state, row = self._view.state, self._view.row(unit)
@@ -170,19 +163,17 @@ class LocalDisks:
 
         return not row.is_per_node and any(map(is_fit, eligible_nodes(row, state.nodes, state.specs)))
 
-    def tick(self) -> None:
-        """End the waits that are over."""
-        view = self._view
-        for unit in _take_due(self._settled_at, view.now):
-            del self._own_use[unit]
-            view.outbox.enqueue(name for name, one in self._seen.items() if one.part_of is None)
-        for unit in _take_due(self._stop_by, view.now):
-            seen = view.observed(unit)
-            is_stopping = not seen.is_still and (not seen.is_up or self._exclusive.is_lost(unit))
-            hung = [one for one in (self._seen.get(unit), *self._parts.get(unit, ())) if one and one.is_hung]
-            if hung and is_stopping and not seen.is_unclear:
-                self._stop_hangs(unit, hung[0].disk.fault)
-        view.outbox.enqueue(_take_due(self._look_at, view.now))
+    def _check_stop(self, unit: UnitName) -> None:
+        """Give up on the stop of a unit whose disk still hangs."""
+        seen = self._view.observed(unit)
+        is_stopping = not seen.is_still and (not seen.is_up or self._life.has_fault(unit))
+        hung = [one for one in (self._seen.get(unit), *self._parts.get(unit, ())) if one and one.is_hung]
+        if hung and is_stopping and not seen.is_unclear:
+            self._stop_hangs(unit, hung[0].disk.fault)
+
+    def _end_own_use(self, mount: UnitName) -> None:
+        del self._own_use[mount]
+        self._view.outbox.enqueue(name for name, one in self._seen.items() if one.part_of is None)
 
     def reconcile(self, units: Iterable[UnitName], *, is_quorate: bool) -> None:
         """Follow the mounts and their owners among some units, before their controller does.
@@ -200,9 +191,11 @@ class LocalDisks:
             for mount in (one for one in (seen, *seen.parts) if is_mount(one.unit)):
                 if not mount.is_still:
                     self._own_use[mount.unit] = None
-                    self._settled_at.pop(mount.unit, None)
+                    view.timers.set((self, "used", mount.unit), None)
                 elif mount.unit in self._own_use:
-                    self._settled_at.setdefault(mount.unit, Usec(view.now + SETTLE_USEC))
+                    view.after(
+                        (self, "used", mount.unit), SETTLE_USEC, partial(self._end_own_use, mount.unit)
+                    )
             if reason := self._part_losses.follow(seen):
                 self._health.fail(unit, reason, is_quorate=is_quorate)
             self._check_disks(unit)
@@ -229,8 +222,7 @@ class LocalDisks:
 
     def _fail(self, unit: UnitName, reason: str) -> None:
         """Fail a unit for a reason that would recur on this node."""
-        if not self._exclusive.is_lost(unit):
-            self._exclusive.lose(unit, reason, rules_out_node=True)
+        self._life.lose(unit, reason, rules_out_node=True)
 
     def _has_mounts(self, unit: UnitName) -> bool:
         """Whether a unit is a mount or swap, has a mount as a part, or had one at its last report."""
@@ -282,18 +274,13 @@ class LocalDisks:
         return any(self._seen[unit].disk.name == disk.name for unit in self._own_use if unit in self._seen)
 
     def _report(self) -> None:
-        if self._is_reporting:
+        if self._proposals.is_pending(self):
             return
         news = list(filter(None, map(self._news, self._unreported)))
         self._unreported = {disk.unit: None for disk in news}
-
-        def settled(_: object) -> None:
-            self._is_reporting = False
-            self._view.outbox.enqueue(self._unreported)
-
         if news:
-            self._is_reporting = True
-            self._proposals.put(ReportDisks(node=self._view.me, disks=tuple(news[:DISKS_MAX])), settled)
+            report = ReportDisks(node=self._view.me, disks=tuple(news[:DISKS_MAX]))
+            self._proposals.ensure(self, report, lambda _: self._view.outbox.enqueue(self._unreported))
 
     # Starts
 
@@ -313,7 +300,7 @@ class LocalDisks:
             self._delayed[unit] = None
             times = (since + REPORTS_USEC, since + DEVICE_USEC, self._answer_by.get(unit, 0))
             if ends := [time for time in times if time > view.now]:
-                self._look_at[unit] = Usec(min(ends))
+                view.wake(self, unit, Usec(min(ends)))
         if was_delayed and unit not in self._delayed:
             view.outbox.enqueue([unit])
 
@@ -365,14 +352,14 @@ class LocalDisks:
         view, state, row = self._view, self._view.state, self._view.row(unit)
         if (vanished := self._vanished_part(unit)) and self._has_other_node(unit):
             if waited >= DEVICE_USEC and self._news(unit) is None:
-                self._exclusive.fail_start(unit, vanished)
+                self._life.fail_start(unit, vanished)
             return True
         if unit not in self._seen:
             return may_have_disk(unit) and unit not in self._unwatched and waited < REPORTS_USEC
         disk = self._seen[unit].disk
         if disk.is_missing and not disk.is_on_demand:
             if waited >= DEVICE_USEC and self._news(unit) is None:
-                self._exclusive.fail_start(unit, disk_rules.missing(disk, view.me))
+                self._life.fail_start(unit, disk_rules.missing(disk, view.me))
             return True
         if self._news(unit) is not None:
             return True
@@ -383,10 +370,3 @@ class LocalDisks:
             state.rows, row, view.me
         )
         return bool(is_barred) or (is_unheard and waited < REPORTS_USEC)
-
-
-def _take_due(times: dict[UnitName, Usec], now: Usec) -> list[UnitName]:
-    due = [unit for unit, time in times.items() if time <= now]
-    for unit in due:
-        del times[unit]
-    return due

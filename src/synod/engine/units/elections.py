@@ -14,7 +14,7 @@ from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_NOTICE, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
-from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.per_node import NodePermit
 from synod.planner.units.roles import instances_of, wins_in_vain
 
 ELECTION_USEC: Final = Usec(5 * USEC_PER_SEC)
@@ -24,7 +24,7 @@ ELECTION_USEC: Final = Usec(5 * USEC_PER_SEC)
 class Elections:
     """Watches the roles of this node's instances while the node is drained."""
 
-    def __init__(self, view: NodeView, per_node: PerNodeController) -> None:
+    def __init__(self, view: NodeView, per_node: NodePermit) -> None:
         self._view = view
         self._per_node = per_node
         self._stop_at: dict[tuple[UnitName, UnitName], Usec] = {}
@@ -36,11 +36,6 @@ class Elections:
             lambda row: bool(row.spec and row.spec.where and row.spec.colocate_with)
         )
         """The units for which instances_of() may find anything."""
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next instance is stopped."""
-        return min(self._stop_at.values()) if self._stop_at else None
 
     def reconcile(self) -> None:
         """Stop the instances that are due, and let those start whose election is over."""
@@ -57,6 +52,7 @@ class Elections:
                 view.outbox.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
                 self._stopped[unit] = role
                 self._per_node.suspend(unit)
+        view.timers.set(self, min(self._stop_at.values()) if self._stop_at else None)
 
     def _scan(self) -> None:
         view, state = self._view, self._view.state

@@ -27,13 +27,13 @@ class FailCounts:
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
         self._proposals = proposals
-        self._restarts: dict[UnitName, int] = {}
+        self._restarts: dict[UnitName, int] = view.unit_table()
         """``LocalUnit.restarts`` when it was last taken."""
         self._proposed: dict[UnitName, int] = {}
         self._queued: dict[UnitName, CountFailures] = {}
         self._demoting: dict[UnitName, UnitName] = {}
         """The servers that were up during the planned stop of a role that has not ended, with that role."""
-        self._excused_until: dict[UnitName, int] = {}
+        self._excused_until: dict[UnitName, int] = view.unit_table()
         """The servers whose demotion has ended without a restart, each with a time in microseconds."""
 
     def follow_role(self, role: UnitName) -> None:

@@ -2,7 +2,7 @@
 """The two mechanisms that delay the start of a local unit: gates and start locks.
 
 A unit's gate is open while its grant file exists, which PID 1 checks as a start condition (docs/safety.md,
-2.1). A per-node unit has such a file too, although it has no grant. The controllers decide whether a unit
+2.1). A per-node unit has such a file too, although it has no grant. The permits decide whether a unit
 may start. For an exclusive unit, ``Gates`` adds further conditions: the lease is fresh, a required watchdog
 covers it, and the log has this node's annotation. One of two machines needs no lease for a grant whose
 release it has never proposed (docs/safety.md, 3.19), and an anchored grant needs no watchdog (3.22). No such
@@ -23,7 +23,6 @@ from synod.engine.protocol.effects import MarkInUse, RemoveGrant, WriteGrant
 from synod.model.commands import Desired, StartLock
 from synod.model.grants import is_start_lock_of, start_lock_holder
 from synod.model.rows import Grant
-from synod.model.state import Change
 from synod.model.unit_state import is_checked
 
 
@@ -94,7 +93,6 @@ class StartLocks:
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
         self._proposals = proposals
-        self._proposed: dict[UnitName, Epoch] = {}
 
     def try_acquire(self, unit: UnitName, grant: Grant) -> bool:
         """Return whether Serialize= lets the unit start now. If the lock is free, propose to acquire it."""
@@ -102,7 +100,9 @@ class StartLocks:
         if unit not in state.edges.serialized:
             return True
         if self.is_held(unit, grant):
-            return unit not in self._proposed  # else the lock is being released
+            return not self._proposals.is_pending(
+                (self, unit, grant.epoch)
+            )  # else the lock is being released
         if start_lock_holder(state.rows, state.edges, unit) is None:
             self._propose(unit, grant, is_over=False)
         return False
@@ -116,13 +116,7 @@ class StartLocks:
         self._propose(unit, grant, is_over=True)
 
     def _propose(self, unit: UnitName, grant: Grant, *, is_over: bool) -> None:
-        if self._proposed.get(unit) == grant.epoch:
-            return
-        self._proposed[unit] = grant.epoch
-
-        def settled(_: Change | None) -> None:
-            self._proposed.pop(unit, None)
-            self._view.outbox.enqueue([unit])
-
         command = StartLock(unit=unit, node=self._view.me, epoch=grant.epoch, is_over=is_over)
-        self._proposals.put(command, settled)
+        self._proposals.ensure(
+            (self, unit, grant.epoch), command, lambda _: self._view.outbox.enqueue([unit])
+        )

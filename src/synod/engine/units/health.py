@@ -17,10 +17,9 @@ from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import HealthCheckFailed
-from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.job_notes import JobNotes
+from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.on_exit import ExitReporter
-from synod.engine.units.per_node import PerNodeController
 from synod.model.commands import AlarmKind
 from synod.model.spec import Reaction, UnitSpec
 
@@ -31,15 +30,13 @@ class HealthFailures:
     def __init__(
         self,
         view: NodeView,
-        exclusive: ExclusiveController,
-        per_node: PerNodeController,
+        life: LifeCycle,
         exits: ExitReporter,
         proposals: Proposals,
         notes: JobNotes,
     ) -> None:
         self._view = view
-        self._exclusive = exclusive
-        self._per_node = per_node
+        self._life = life
         self._exits = exits
         self._proposals = proposals
         self._notes = notes
@@ -60,16 +57,15 @@ class HealthFailures:
         may_restart = ((is_quorate or view.keeps_grants) and view.is_current) or unit in view.claimed
         if has_job or not (may_restart and view.observed(unit).is_up):
             return
+        self._life.fail(unit, reason)
         if not spec.is_exclusive:
-            self._recover_instance(spec, reason)
-        else:
-            self._exclusive.fail(unit, reason)
+            self._fail_instance(spec, reason)
 
     def _is_exempt(self, spec: UnitSpec) -> bool:
         return spec.when_failed is Reaction.IGNORE or self._view.row(spec.unit).is_left_alone
 
-    def _recover_instance(self, spec: UnitSpec, reason: str) -> None:
-        """Stop a per-node instance as failed. instance_recovery.py decides when it starts again."""
+    def _fail_instance(self, spec: UnitSpec, reason: str) -> None:
+        """Do for an instance without a grant what the release of a grant would."""
         view, unit = self._view, spec.unit
         self._exits.expect_failure(unit)
         # Move its addresses now: after a quick restart the instance is up, but may still not work.
@@ -77,10 +73,7 @@ class HealthFailures:
         for name in view.state.edges.followed_by.get(unit, ()) if has_others else ():
             follower = view.spec(name)
             if follower is not None and follower.is_address_of(unit) and not self._is_exempt(follower):
-                self._exclusive.lose(name, f"{unit} has failed its health check", rules_out_node=True)
-        if view.row(unit).is_recovered:
-            self._per_node.lose(unit, reason, rules_out_node=False)
-        else:
+                self._life.lose(name, f"{unit} has failed its health check", rules_out_node=True)
+        if not view.row(unit).is_recovered:
             text = f"'{unit}' was stopped on {view.me}: {reason}; repair it, then start it there."
             alarm(view, self._proposals, MessageId.UNIT_UNHEALTHY, text, unit, kind=AlarmKind.UNHEALTHY)
-        view.jobs.stop(unit)

@@ -7,7 +7,7 @@ succeeds, when the job is no longer needed, or with ``synodctl reset-failed``.
 
 from collections.abc import Iterable
 from dataclasses import replace
-from itertools import chain, islice
+from functools import partial
 from typing import Any, Final
 
 from synod.base.ids import UnitName
@@ -17,7 +17,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import ReadTimeout
 from synod.engine.protocol.events import JobDone, TimeoutRead
-from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.per_node import NodePermit
 from synod.model.commands import Change
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, JobNote, NoteJobs
 from synod.model.spec import UnitSpec
@@ -42,44 +42,30 @@ _BLANK: Final = JobNote()
 class JobNotes:
     """Compares the notes in the log with the local jobs, and proposes the differences."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, per_node: PerNodeController) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, per_node: NodePermit) -> None:
         self._per_node = per_node
         self._view = view
         self._proposals = proposals
         self._moving: dict[UnitName, str] = {}
         """The units that are activating or deactivating, each with that state."""
-        self._read_at: dict[UnitName, Usec] = {}
-        """When their timeouts are due to be read, the earliest first."""
         self._timeouts: dict[UnitName, JobNote] = {}
         self._refusals: dict[UnitName, dict[tuple[str, UnitName], str]] = {}
         """For each annotated unit: the texts, by the type of the job and by the unit or its helper."""
         self._check_errors: dict[UnitName, str] = {}
         """What the monitor or a stub has last told this agent. For other units, the log's note stays."""
-        self._check_failures: dict[UnitName, tuple[Usec, str]] = {}
-        """For each check that fails without a reaction: when it counts as passed, and the reason."""
+        self._check_failures: dict[UnitName, str] = {}
+        """For each check that fails without a reaction: the reason, until its timer ends."""
         self._foreign: dict[UnitName, None] = {}
-        self._proposed: dict[UnitName, None] = {}
 
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next timeout must be read, or a failed check counts as passed."""
-        ends = (until for until, _ in self._check_failures.values())
-        return min(chain(islice(self._read_at.values(), 1), ends), default=None)
-
-    def tick(self) -> None:
-        """Ask for the timeouts of the slow jobs. The request is repeated until it is answered."""
-        for unit in [unit for unit, at in self._read_at.items() if at <= self._view.now]:
-            del self._read_at[unit]
-            self._read_at[unit] = Usec(self._view.now + SLOW_USEC)
-            self._view.outbox.put(ReadTimeout(unit=unit, is_stop=self._moving[unit] == "deactivating"))
-        for unit in [unit for unit, (until, _) in self._check_failures.items() if until <= self._view.now]:
-            del self._check_failures[unit]
-            self._view.outbox.enqueue([unit])
+    def _read_timeout(self, unit: UnitName) -> None:
+        """Ask for the timeout of a slow job. The request is repeated until it is answered."""
+        self._view.after((self, "slow", unit), SLOW_USEC, partial(self._read_timeout, unit))
+        self._view.outbox.put(ReadTimeout(unit=unit, is_stop=self._moving[unit] == "deactivating"))
 
     def timeout_read(self, event: TimeoutRead) -> None:
         """Record a timeout, unless the unit has changed its state since the request."""
         if self._moving.get(event.unit) == ("deactivating" if event.is_stop else "activating"):
-            self._read_at.pop(event.unit, None)
+            self._view.timers.set((self, "slow", event.unit), None)
             self._timeouts[event.unit] = JobNote(timeout_usec=event.usec, is_working=event.is_working)
             self._view.outbox.enqueue([event.unit])
 
@@ -106,7 +92,8 @@ class JobNotes:
         """Record a failed check that starts no recovery. Its report is repeated for as long as it fails."""
         two_checks = 2 * spec.health_interval_usec + spec.health_timeout_usec
         silence = two_checks if spec.health_check else RESOURCE_SILENCE_USEC
-        self._check_failures[spec.unit] = Usec(self._view.now + silence), reason
+        self._check_failures[spec.unit] = reason
+        self._view.wake(self, spec.unit, Usec(self._view.now + silence))
         self._view.outbox.enqueue([spec.unit])
 
     def note_foreign(self, units: Iterable[UnitName]) -> None:
@@ -134,10 +121,12 @@ class JobNotes:
             return
         is_moving = seen.active in MOVING_STATES and not seen.sub.startswith(AUTO_RESTART)
         if self._moving.get(unit) != (seen.active if is_moving else None):
-            for table in (self._moving, self._read_at, self._timeouts):
-                table.pop(unit, None)
+            self._moving.pop(unit, None)
+            self._timeouts.pop(unit, None)
+            view.timers.set((self, "slow", unit), None)
             if is_moving:
-                self._moving[unit], self._read_at[unit] = seen.active, Usec(view.now + SLOW_USEC)
+                self._moving[unit] = seen.active
+                view.after((self, "slow", unit), SLOW_USEC, partial(self._read_timeout, unit))
         logged = view.row(unit).job_notes.get(view.me, _BLANK)
         # Until the read, the timeout in the log may be an earlier agent's note about the same job.
         note = self._timeouts.get(unit, logged if is_moving else _BLANK)
@@ -155,24 +144,23 @@ class JobNotes:
             check_error = ""
         else:
             check_error = self._check_errors.get(unit, logged.check_error)
-        _, failure = self._check_failures.get(unit, (None, ""))
+        if view.timers.at((self, unit)) is None:
+            self._check_failures.pop(unit, None)
         found: dict[str, Any] = {
             "check_error": check_error,
-            "check_failure": failure,
+            "check_failure": self._check_failures.get(unit, ""),
             "stopped_revision": self._per_node.stopped_revision(unit),
             "is_frozen": seen.is_frozen,
             "is_foreign": unit in self._foreign and seen.is_down,
         }
         if any(getattr(note, name) != value for name, value in found.items()):  # replace() is slow
             note = replace(note, **found)
-        if note != logged and unit not in self._proposed and view.me in view.row(unit).reports:
+        if note != logged and view.me in view.row(unit).reports:
             self._propose(NoteJobs(node=view.me, unit=unit, note=note))
 
     def _propose(self, command: NoteJobs) -> None:
         def settled(change: Change | None) -> None:
-            del self._proposed[command.unit]
             if change is None or not change.refusal:
                 self._view.outbox.enqueue([command.unit])
 
-        self._proposed[command.unit] = None
-        self._proposals.put(command, settled)
+        self._proposals.ensure((self, command.unit), command, settled)

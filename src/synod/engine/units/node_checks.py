@@ -52,19 +52,8 @@ class NodeChecks:
         """For the units whose command cannot be executed: when that may count as a failure."""
         self._restarting_until: dict[UnitName, Usec] = {}
         """For the units that are being restarted: when that counts as a failure."""
-        self._proposed: dict[str, None] = {}
         self._refused: dict[str, str] = {}
         """The values that the log has refused, because the node has too many attributes."""
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When a first result is no longer awaited, or the lack of results may count as a failure."""
-        times = (
-            *self._awaited_until.values(),
-            *self._unchecked_until.values(),
-            *self._restarting_until.values(),
-        )
-        return min((at for at in times if at > self._view.now), default=None)
 
     def handle(self, request: NodeChecked) -> None:
         """Take a result from the monitor, unless its unit has gone down since."""
@@ -93,8 +82,17 @@ class NodeChecks:
                 self._awaited_until.pop(unit, None)
             else:
                 self._awaited_until.setdefault(unit, Usec(view.now + FIRST_RESULT_USEC))
-        for name, value in list(self._values.items()) if view.is_current else ():
-            if name in self._proposed or self._refused.get(name) == value:
+        if self._attributes:
+            tables = (self._awaited_until, self._unchecked_until, self._restarting_until)
+            times = (at for table in tables for at in table.values() if at > view.now)
+            view.timers.set(self, min(times, default=None))
+        if view.is_current:
+            self._report()
+
+    def _report(self) -> None:
+        view = self._view
+        for name, value in list(self._values.items()):
+            if self._proposals.is_pending((self, name)) or self._refused.get(name) == value:
                 continue
             if self._logged().get(name, "") != value:
                 self._propose(SetAttribute(node=view.me, name=name, value=value, boot=view.boot))
@@ -192,15 +190,13 @@ class NodeChecks:
 
     def _propose(self, command: SetAttribute) -> None:
         def settled(change: Change | None) -> None:
-            del self._proposed[command.name]
             self._refused.pop(command.name, None)
             if change is not None and change.refusal:
                 self._refused[command.name] = command.value
                 text = f"Cannot record the result of a check: {change.refusal}."
                 self._view.outbox.report(MessageId.NODE_CHECKED, PRIORITY_WARNING, text)
 
-        self._proposed[command.name] = None
-        self._proposals.put(command, settled)
+        self._proposals.ensure((self, command.name), command, settled)
 
     # For floating units
 

@@ -14,7 +14,7 @@ from synod.base.usec import USEC_PER_MSEC, Usec, sooner
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
-from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.per_node import NodePermit
 from synod.model.adoption import UNHEARD
 from synod.model.commands import Observation, Observe
 from synod.model.rows import Row
@@ -28,7 +28,7 @@ OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 class Observations:
     """Compares the states of the local units with the log. Owns the view's ``releasing_claims``."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, per_node: PerNodeController) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, per_node: NodePermit) -> None:
         self._view = view
         self._proposals = proposals
         self._per_node = per_node

@@ -1,21 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts and stops this node's instances of per-node units (Instances=all), which need no grant.
+"""The permit of per-node units (Instances=all): the node itself. It needs neither a commit nor a quorum.
 
-``PerNodeController`` carries out each start or stop request in the log once, and identifies the
-request by its revision. If an administrator then starts or stops the local instance, the controller does not
-undo that. The saved state records the progress for the next agent, because a request may be committed, or a
-provider may come up again, while no agent runs.
+Each start or stop request in the log is carried out once, and is identified by its revision. If an
+administrator then starts or stops the local instance, that is not undone. So the gate stays open while the
+unit is down, and a start may pass it without a call to the agent.
 
-The controller has two helpers. ``InstanceRecovery`` (instance_recovery.py) decides when an instance that has
-ended is started again. ``OneshotResults`` detects successful starts of oneshots, which leave no active unit.
+The saved state records the progress for the next agent, because a request may be committed, or a provider
+may come up again, while no agent runs.
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.stops import Stops
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.conflicts import has_claim, is_contested
 from synod.engine.dependencies.graph import starts_after_follower
@@ -23,111 +23,80 @@ from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import Phase, StopCause, StopCauses
 from synod.engine.protocol.events import JobDone
-from synod.engine.units.fail_counts import FailCounts
+from synod.engine.units import endings
 from synod.engine.units.gates import Gates
-from synod.engine.units.instance_recovery import InstanceRecovery
-from synod.engine.units.unfinished_restarts import UnfinishedRestarts
+from synod.engine.units.instance import Instance
+from synod.engine.units.life_cycle import Goal, LifeCycle
+from synod.engine.units.oneshots import OneshotResults
+from synod.engine.units.retries import Retries
 from synod.model import adoption
-from synod.model.commands import Desired, OneshotResult
+from synod.model.commands import Desired, Release
 from synod.model.node_checks import failed_check
-from synod.model.rows import Grant, barred
+from synod.model.rows import Grant, Row, barred
 from synod.model.saved_state import SavedPerNodeRun
-from synod.model.unit_state import UP_STATES, LocalUnit, hold_of
+from synod.model.unit_state import LocalUnit, hold_of
 
 
-class OneshotResults:
-    """Detects successful starts that leave no active unit: Type=oneshot, or skipped by a condition.
+@dataclass(slots=True)
+class _Progress:
+    """How far this node has carried out the requests for a unit. ``SavedPerNodeRun`` has some of it."""
 
-    Units that require such a unit wait for its start. The unit's state does not show the success, and there
-    is no grant whose release would report it. So the reporter sends these results to the log.
-    """
-
-    def __init__(self, view: NodeView) -> None:
-        self._view = view
-        self._begun: dict[UnitName, bool] = {}
-        """Unfinished starts, and whether PID 1 has reported success for each."""
-        self._done: dict[UnitName, OneshotResult] = {}
-
-    def job_done(self, unit: UnitName, result: str) -> None:
-        """Record the result of a start job that this agent requested."""
-        if result == "done":
-            self._begun[unit] = True
-        else:
-            self._begun.pop(unit, None)
-
-    def reconcile(self, unit: UnitName, *, is_handled: bool) -> None:
-        """Track a unit's state. ``is_handled`` means that the last request needs no further start."""
-        view, seen = self._view, self._view.observed(unit)
-        if seen.active in UP_STATES:
-            self._begun.pop(unit, None)
-            self._done.pop(unit, None)
-        elif seen.job == "start" or view.jobs.is_being_started(unit):
-            self._begun[unit] = False
-        elif seen.is_gone:
-            has_succeeded = self._begun.pop(unit, None)
-            was_skipped = bool(has_succeeded) and seen.was_skipped  # else it may be from an earlier start
-            if seen.has_failed and not seen.was_skipped:
-                self._done.pop(unit, None)
-            elif has_succeeded is not None and is_handled and (seen.has_worked or was_skipped):
-                self._done[unit] = OneshotResult(revision=view.row(unit).revision, was_skipped=was_skipped)
-
-    def unreported(self, unit: UnitName) -> OneshotResult | None:
-        """Return the result of the last request for a unit, unless the log has it already."""
-        oneshot_result, row = self._done.get(unit), self._view.row(unit)
-        is_current = (
-            oneshot_result is not None
-            and oneshot_result.revision == row.revision
-            and self._view.observed(unit).is_gone
-        )
-        return oneshot_result if is_current and not row.is_done_on(self._view.me) else None
+    handled: int | None = None
+    """The revision of the last request that was carried out; None until this agent has looked."""
+    started_by_hand: int | None = None
+    """The revision of a stop request after which an administrator has started the instance."""
+    stopped_revision: int = 0
+    is_held: bool = False
+    is_recovering: bool = False
+    is_suspended: bool = False
+    """The pending start waits for resume()."""
+    is_stopped_by_hand: bool = False
+    """The instance has an administrator's stop job, which began before any stop by the cluster."""
+    was_closed: bool = False
+    """The gate was closed, and the unit was not read again yet. A start job may be reported late."""
+    is_start_late: bool = False
+    """The gate was closed again before a start job reached it."""
 
 
-class PerNodeController:
-    """Reconciles this node's instances of per-node units with the requests in the log."""
+class NodePermit:
+    """Carries out the requests in the log for this node's instances."""
 
     def __init__(
         self,
         view: NodeView,
+        life: LifeCycle,
         gates: Gates,
+        stops: Stops,
         barriers: StopBarriers,
         causes: StopCauses,
         start_check: StartCheck,
         saved: SavedStates,
-        fail_counts: FailCounts,
+        retries: Retries,
     ) -> None:
         self._view = view
+        self._life = life
         self._gates = gates
+        self._stops = stops
         self._barriers = barriers
         self._causes = causes
         self._start_check = start_check
         self._saved = saved
-        self.restarts: Final = UnfinishedRestarts(view, saved)
-        self.recovery: Final = InstanceRecovery(view, fail_counts, self.restarts)
+        self._retries = retries
         self.oneshot_results: Final = OneshotResults(view)
-        self._handled: dict[UnitName, int] = {}
-        """For each unit, the revision of the last request that was carried out."""
         self.pending: Final = {unit: None for unit, run in saved.runs.items() if run.is_start_pending}
         """Instances that the agent must start when it can.
 
         Either PID 1 skipped their start at a closed gate, as it does at boot, or they are being recovered.
         """
+        self._progress: Final[dict[UnitName, _Progress]] = view.unit_table()
         runs = [(unit, run) for unit, run in saved.runs.items() if isinstance(run, SavedPerNodeRun)]
-        self._recovering = {unit: None for unit, run in runs if run.is_recovering}
-        """The instances in ``pending`` that are there because they have ended."""
-        self._suspended: dict[UnitName, None] = {}
-        """Instances whose pending start waits for resume()."""
-        self._stopped_by_hand: dict[UnitName, None] = {}
-        """Instances with an administrator's stop job that began before any stop by the cluster."""
-        self._late_starts: dict[UnitName, None] = {}
-        """Instances whose gate was closed again before their start job reached it."""
-        self._closed: dict[UnitName, None] = {}
-        """Units whose gate was closed and that were not read again yet. A start job may be reported late."""
-        self._held = {unit: run.is_held for unit, run in runs}
-        """For each unit, whether a stop propagated in the log applied to it when it was last reconciled."""
-        self._started_by_hand = {unit: run.handled_revision for unit, run in runs if run.is_started_by_hand}
-        """Instances that an administrator started after a stop request, with that request's revision."""
-        self._stopped_revisions = {unit: run.stopped_revision for unit, run in runs}
-        """``SavedPerNodeRun.stopped_revision`` of each instance. Only the health depends on it."""
+        for unit, run in runs:
+            self._progress[unit] = _Progress(
+                started_by_hand=run.handled_revision if run.is_started_by_hand else None,
+                stopped_revision=run.stopped_revision,
+                is_held=run.is_held,
+                is_recovering=run.is_recovering,
+            )
         self._overridden = {unit: list(run.overridden) for unit, run in runs if run.overridden}
         view.share_overridden(self._overridden)
         self._pending_claims: Final[dict[UnitName, None]] = {}
@@ -137,71 +106,78 @@ class PerNodeController:
         self.requested_stops: Final[Mapping[UnitName, None]] = self._requested_stops
         """Instances that stop because of a stop request in the log, until their stop job has ended."""
 
+    def _of(self, unit: UnitName) -> _Progress:
+        return self._progress.get(unit) or self._progress.setdefault(unit, _Progress())
+
     def reconcile(self, unit: UnitName) -> None:
         """Open or close a unit's gate, and carry out its last request unless that was done already."""
-        row, seen = self._view.row(unit), self._view.observed(unit)
-        may_be_here = self._may_be_here(unit)
-        is_running = unit in self._view.open_gates and not seen.is_gone and not seen.is_called
+        view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
+        instance, progress = self._life.instance(unit), self._of(unit)
         is_lacking = any(row.lacks.values()) and not row.is_left_alone
         is_stopped = row.desired is Desired.STOPPED or is_lacking
-        # Do not repeat an earlier agent's work, except a stop for which a conflicting unit still waits.
-        must_redo = is_lacking or (is_stopped and not seen.is_still and self._start_check.has_conflict(unit))
-        inherited = 0 if must_redo else min(row.revision, self._saved.run(unit).handled_revision)
-        handled = self._handled.get(unit, inherited)
-        if unit not in self._handled and handled == row.revision and self._has_lost_result(unit):
-            handled -= 1
+        handled = progress.handled
+        if handled is None:
+            handled = self._handled_earlier(row, seen, is_lacking=is_lacking)
         must_stop = is_stopped and row.revision > handled
-        is_open = may_be_here and not must_stop and self._start_check.may_start(unit, is_running=is_running)
-        own = self._view.specs[unit]
-        if own.is_placed or (seen.is_down and self._is_limited_elsewhere(unit)):
-            # If this node's own annotation limits the instances, even an automatic restart waits for a
-            # grant.
-            is_open = False
-        if self._view.is_booting and row.desired is Desired.STOPPED and seen.is_down:
-            is_open = False  # PID 1 may have yet to start the enabled units
-        self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
-        if self._view.may_act_on(unit) and not seen.is_unclear:
+        is_allowed = self._set_gate(instance, seen, is_closed=must_stop or instance.fault is not None)
+        if view.may_act_on(unit) and not seen.is_unclear:
+            progress.handled = handled
             self._update_stopped_by(unit, seen)
-            self._recover(unit, handled)
-            is_held = unit in self._suspended or unit in self._view.errors  # a restart would leave it down
-            may_start = is_open and not is_held and self._start_check.may_start(unit)
-            if is_stopped and not must_stop and seen.is_up and not self._view.jobs.is_own_stop(unit):
-                self._started_by_hand[unit] = row.revision
-            is_intended = is_lacking or (is_stopped and self._started_by_hand.get(unit) != row.revision)
-            self._carry_out(unit, handled, is_stopped=is_intended or must_stop, may_start=may_start)
+            self._retries.follow(unit)
+            is_idle = self._life.advance(instance, self, Goal.LEAVE)
+            if is_stopped and not must_stop and seen.is_up and not view.jobs.is_own_stop(unit):
+                progress.started_by_hand = row.revision
+            is_down = must_stop or is_lacking or (is_stopped and progress.started_by_hand != row.revision)
+            is_held = progress.is_suspended or unit in view.errors  # a restart would leave it down
+            may_start = is_allowed and not is_held and self._start_check.may_start(unit)
+            if not self._start_pending(instance, seen, is_idle=is_idle, may_start=may_start):
+                self._carry_out(instance, handled, is_stopped=is_down, may_start=may_start and is_idle)
             self._propagate_stop(unit, seen)
             if not (is_stopped or row.is_left_alone) and self._fails_node_check(unit):
                 self.stop_until_allowed(unit)
-            is_pending = unit in self.pending or unit in self._late_starts  # then it was skipped at its gate
-            is_undone = (seen.was_skipped and is_pending) or (seen.is_gone and self.recovery.covers(unit))
+            is_skipped = seen.was_skipped and (unit in self.pending or progress.is_start_late)
+            is_undone = is_skipped or (
+                seen.is_gone and row.is_recovered and not endings.is_batch(view, unit)
+            )
             self.oneshot_results.reconcile(unit, is_handled=self.is_handled(unit) and not is_undone)
         self._save(unit)
 
-    def _has_lost_result(self, unit: UnitName) -> bool:
+    def _handled_earlier(self, row: Row, seen: LocalUnit, *, is_lacking: bool) -> int:
+        """Return the revision up to which an earlier agent's work needs no repetition.
+
+        A stop does, if a conflicting unit still waits for it.
+        """
+        is_running = row.desired is Desired.STOPPED and not seen.is_still
+        if is_lacking or (is_running and self._start_check.has_conflict(row.unit)):
+            return 0
+        handled = min(row.revision, self._saved.run(row.unit).handled_revision)
+        return handled - 1 if handled == row.revision and self._has_lost_result(row, seen) else handled
+
+    def _has_lost_result(self, row: Row, seen: LocalUnit) -> bool:
         """Whether a dependent waits for a oneshot whose end the previous agent has not reported.
 
         The unit has to run again, because its state does not prove a success. A stop ends the hold.
         """
-        view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
-        if not (seen.is_batch and seen.is_gone and row.is_wanted and view.observed(hold_of(unit)).is_up):
+        view = self._view
+        if not (seen.is_batch and seen.is_gone and row.is_wanted and view.observed(hold_of(row.unit)).is_up):
             return False
         if seen.has_failed or row.is_done_on(view.me) or row.is_left_alone or not row.is_recovered:
             return False
-        users = view.state.edges.needed_by.get(unit, ())
+        users = view.state.edges.needed_by.get(row.unit, ())
         return any(view.state.providers.is_waiting(view.row(name)) for name in users)
 
     def _update_stopped_by(self, unit: UnitName, seen: LocalUnit) -> None:
         """Let an instance restart with its provider only if the provider's stop has ended its run."""
+        progress = self._of(unit)
         if (cause := self._barriers.mirror_stops.take_stop_cause(unit)) is not None:
             self._barriers.note_stopped_by(unit, cause)
         if self._causes.is_followed(unit):  # the origin of a stop is known only after its job
-            self._stopped_by_hand.pop(unit, None)
+            progress.is_stopped_by_hand = False
         elif seen.job == "stop" and self._causes.of(unit, Phase.RUNNING) is StopCause.USER:
-            self._stopped_by_hand[unit] = None
-        if unit in self._stopped_by_hand and (seen.job == "stop" or (seen.is_down and not seen.job)):
+            progress.is_stopped_by_hand = True
+        if progress.is_stopped_by_hand and (seen.job == "stop" or (seen.is_down and not seen.job)):
             self._barriers.forget_stopped_by(unit)
-        if seen.job != "stop":
-            self._stopped_by_hand.pop(unit, None)
+        progress.is_stopped_by_hand = progress.is_stopped_by_hand and seen.job == "stop"
 
     def _may_be_here(self, unit: UnitName) -> bool:
         spec, here = self._view.spec(unit), self._view.state.nodes.get(self._view.me)
@@ -215,19 +191,38 @@ class PerNodeController:
             checked and spec and view.is_current and failed_check(spec, view.state.nodes[view.me], checked)
         )
 
-    def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
-        """Open or close a gate. The gate of a unit with Conflicts= opens for one run at a time."""
-        view, is_over = self._view, False
+    # The gate
+
+    def keep_gate(self, instance: Instance) -> None:
+        """Do nothing: reconcile() sets the gate in every state."""
+
+    def _set_gate(self, instance: Instance, seen: LocalUnit, *, is_closed: bool) -> bool:
+        """Return whether the unit may run. The gate of one with Conflicts= opens for one run at a time."""
+        view, unit, row = self._view, instance.unit, self._view.row(instance.unit)
+        was_open = unit in view.open_gates
+        is_running = was_open and not seen.is_gone and not seen.is_called
+        # If an annotation limits the instances, even an automatic restart waits for a grant (rule 7.1).
+        is_limited = view.specs[unit].is_placed or (
+            seen.is_down and adoption.limit(row, view.state.nodes, view.state.specs) is not None
+        )
+        # PID 1 may have yet to start the enabled units.
+        is_stopped_at_boot = view.is_booting and row.desired is Desired.STOPPED and seen.is_down
+        is_open = is_allowed = (
+            not (is_closed or is_limited or is_stopped_at_boot)
+            and self._may_be_here(unit)
+            and self._start_check.may_start(unit, is_running=is_running)
+        )
         self._pending_claims.pop(unit, None)
-        if is_open and not is_running and is_contested(view, unit):
+        needs_claim = is_allowed and not is_running and is_contested(view, unit)
+        if needs_claim:
             is_open = not seen.is_gone and has_claim(view, unit)
-            is_over = seen.is_gone and unit in view.open_gates
             if seen.is_called and not is_open:
                 self._pending_claims[unit] = None
-        self._follow_start(unit, seen, is_closing=unit in view.open_gates and not is_open)
+        self._follow_start(unit, seen, is_closing=was_open and not is_open)
         self._gates.set(unit, Grant(instance=0, node=view.me, epoch=EPOCH_NONE), is_open=is_open)
-        if is_over and not seen.was_skipped:
-            self._late_starts[unit] = None  # the next start job may exist and not be observed yet
+        if needs_claim and was_open and seen.is_gone and not seen.was_skipped:
+            self._of(unit).is_start_late = True  # the next start job may exist and not be observed yet
+        return is_allowed
 
     def note_closing(self, unit: UnitName) -> None:
         """Record that another component closes an instance's gate, which a start job may have asked for."""
@@ -238,124 +233,137 @@ class PerNodeController:
 
         The caller of that start has seen it succeed, so the agent must start the instance later.
         """
+        progress, is_stale = self._of(unit), self._view.jobs.is_stale(unit)
         has_job = seen.job == "start" or self._view.jobs.is_being_started(unit)
-        if is_closing:
-            self._closed[unit] = None
-        is_new = unit in self._closed
-        if is_new and not is_closing and not self._view.jobs.is_stale(unit):
-            del self._closed[unit]
+        is_new = is_closing or progress.was_closed
+        progress.was_closed = is_closing or (is_new and is_stale)
         if is_new and seen.is_down and has_job:
-            self._late_starts[unit] = None
-        elif unit in self._late_starts and not has_job and not seen.is_unclear:
-            if self._view.jobs.is_stale(unit):
-                return
-            del self._late_starts[unit]
+            progress.is_start_late = True
+        elif progress.is_start_late and not (has_job or seen.is_unclear or is_stale):
+            progress.is_start_late = False
             if seen.is_gone and seen.was_skipped:
                 self.pending[unit] = None
 
-    def _recover(self, unit: UnitName, handled: int) -> None:
-        """Make a start pending after an end, unless a request or the return of a provider will start it."""
-        row, seen = self._view.row(unit), self._view.observed(unit)
-        is_stopped = row.desired is Desired.STOPPED and self._started_by_hand.get(unit) != row.revision
-        is_requested = row.is_wanted and row.revision > handled
+    # Starts and stops
+
+    def ended(self, instance: Instance, end: Release) -> None:
+        """Make a start pending, unless a request or the return of a provider decides about the instance."""
+        unit, row, progress = instance.unit, self._view.row(instance.unit), self._of(instance.unit)
+        is_stopped = row.desired is Desired.STOPPED and progress.started_by_hand != row.revision
+        is_requested = row.is_wanted and not self.is_handled(unit)
         is_held = unit in self._barriers.stopped_by or self._start_check.has_propagated_stop(unit)
         is_managed = row.spec is not None and row.spec.is_managed
         is_wanted = is_managed and not (is_stopped or is_requested or is_held or any(row.lacks.values()))
-        if self.recovery.reconcile(unit, is_wanted=is_wanted):
-            self.pending[unit] = self._recovering[unit] = None
-        elif unit in self._recovering and (is_requested or not seen.is_down):
-            self.forget(unit)  # that start replaces the retry
+        # If it is recovering already, an earlier agent has counted this end.
+        if is_wanted and not progress.is_recovering and self._retries.recovers(instance, end):
+            self.pending[unit], progress.is_recovering = None, True
+        self._life.renew(instance)
 
-    def lose(self, unit: UnitName, reason: str, *, rules_out_node: bool = True) -> None:
-        """Have an instance recovered when it is down, although a stop job ends it.
-
-        With ``rules_out_node`` the next start follows a pause, even if this is the first failure.
-        """
-        self.recovery.lose(unit, reason, rules_out_node=rules_out_node)
-        self.note_stop(unit, is_by_hand=False)
-
-    def note_stop(self, unit: UnitName, *, is_by_hand: bool) -> None:
-        """Record whether the latest stop of an instance is an administrator's."""
-        self._stopped_revisions[unit] = self._view.row(unit).revision if is_by_hand else 0
-        if is_by_hand:
-            self.restarts.forget(unit)  # the stop job may end before it is observed
-        self._view.outbox.enqueue([unit])
-
-    def stopped_revision(self, unit: UnitName) -> int:
-        """Return ``JobNote.stopped_revision``. An active hold shows that the instance has run since."""
-        view, row = self._view, self._view.row(unit)
-        if not row.is_wanted or self._stopped_revisions.get(unit) != row.revision:
-            return 0
-        is_down = view.observed(unit).is_gone and not view.observed(hold_of(unit)).is_up
-        return row.revision if is_down and not self.is_pending(unit) else 0
-
-    def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
-        """Carry out a request that is newer than the revision ``handled``.
-
-        Also carry out a pending start, and start an instance again that was stopped with its provider.
-        """
-        row, seen = self._view.row(unit), self._view.observed(unit)
-        is_waiting = unit in self._recovering and (self.recovery.is_pausing(unit) or row.is_left_alone)
-        if unit in self.pending and may_start and not is_waiting:
+    def _start_pending(self, instance: Instance, seen: LocalUnit, *, is_idle: bool, may_start: bool) -> bool:
+        """Carry out a pending start, and return whether that was done."""
+        unit, row, progress = instance.unit, self._view.row(instance.unit), self._of(instance.unit)
+        if unit not in self.pending:
+            return False
+        is_started = may_start and (seen.is_up or (seen.active == "activating" and seen.job == "start"))
+        is_started = is_started and not self._view.jobs.is_own_stop(unit)
+        is_requested = row.is_wanted and not self.is_handled(unit)
+        if is_started or (progress.is_recovering and (is_requested or not seen.is_down)):
+            self.forget(unit)  # that start replaces the pending one
+            return False
+        is_waiting = progress.is_recovering and (self._retries.is_pausing(unit) or row.is_left_alone)
+        joins = (
+            seen.is_down and seen.job == "start" and not instance.has_job
+        )  # PID 1 may be about to skip it
+        if is_waiting or not (may_start and (is_idle or joins)):
+            return False
+        instance.reset()
+        if self._start(instance):
             del self.pending[unit]
-            self._recovering.pop(unit, None)
-            self._start(unit)
+            progress.is_recovering = False
+        return instance.has_job
+
+    def _carry_out(self, instance: Instance, handled: int, *, is_stopped: bool, may_start: bool) -> None:
+        """Carry out a request that is newer than ``handled``, or follow a provider that has returned."""
+        view, unit = self._view, instance.unit
+        row, seen, progress = view.row(unit), view.observed(unit), self._of(unit)
+        is_held = self._start_check.has_propagated_stop(unit)
+        must_resume = unit in self._barriers.stopped_by and not is_held
+        if (row.revision <= handled and not must_resume) or unit in view.stop_failed:
             return
-        must_resume = unit in self._barriers.stopped_by and not self._start_check.has_propagated_stop(unit)
-        self._handled.setdefault(unit, handled)
-        if (row.revision <= handled and not must_resume) or unit in self._view.stop_failed:
-            return
-        if is_stopped and seen.is_gone and self._view.may_be_starting(unit):
-            self._gates.close(unit)  # a start may have passed the gate and not be observed yet
-        elif is_stopped:
-            self._handled[unit] = row.revision
-            if row.revision > handled:  # otherwise a missing provider would queue the unit for ever
-                self._view.outbox.enqueue([unit])
-            self._barriers.forget_stopped_by(unit)
-            self.forget(unit)
-            self._closed.pop(unit, None)  # a start job that this stop cancels would look skipped
-            # Request a stop job even if the unit has one: the agent receives only its own jobs' results.
-            if not seen.is_gone and not (seen.job == "stop" and self._view.is_shutting_down):
-                self._stop(unit, is_requested=row.desired is Desired.STOPPED and row.revision > handled)
-        elif may_start and seen.is_gone and not self._start_check.has_propagated_stop(unit):
-            self._handled[unit] = row.revision
-            self._barriers.forget_stopped_by(unit)
-            self._start(unit)
-        elif self._view.jobs.is_own_stop(unit):
+        if is_stopped:
+            self._stop(instance, seen, is_new=row.revision > handled)
+        elif may_start and not is_held:
+            if self._start(instance):
+                progress.handled = row.revision
+        elif view.jobs.is_own_stop(unit):
             return  # the stop job may not be observed yet
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
-            self._handled[unit] = row.revision
+            progress.handled = row.revision
 
-    def _start(self, unit: UnitName) -> None:
-        self._view.jobs.run("start", unit, self._start_done)
-        self.recovery.note_start(unit)
-        self._stopped_revisions.pop(unit, None)
+    def _start(self, instance: Instance) -> bool:
+        if self._life.start(instance, self._start_done):
+            self._retries.begin(instance.unit)
+            self._of(instance.unit).stopped_revision = 0
+        return instance.has_job
 
-    def _stop(self, unit: UnitName, *, is_requested: bool) -> None:
-        self._view.jobs.stop(unit, self._stop_done)
-        if is_requested:
-            self._requested_stops[unit] = None
+    def _stop(self, instance: Instance, seen: LocalUnit, *, is_new: bool) -> None:
+        view, unit = self._view, instance.unit
+        row, progress = view.row(unit), self._of(unit)
+        if seen.is_gone and view.may_be_starting(unit):
+            self._gates.close(unit)  # a start may have passed the gate and not be observed yet
+            return
+        # Request a stop job even if the unit has one: the agent receives only its own jobs' results.
+        if not seen.is_gone and not (seen.job == "stop" and view.is_shutting_down):
+            instance.reset()
+            if not self._life.stop_now(instance, self._stop_done):
+                return
+            if is_new and row.desired is Desired.STOPPED:
+                self._requested_stops[unit] = None
+        progress.handled = row.revision
+        progress.was_closed = False  # a start job that this stop cancels would look skipped
+        if is_new:  # otherwise a missing provider would queue the unit for ever
+            view.outbox.enqueue([unit])
+        self._barriers.forget_stopped_by(unit)
+        self._life.clear_fault(instance)
+        self.forget(unit)
+
+    def _start_done(self, done: JobDone) -> None:
+        unit = done.unit.unit
+        self.oneshot_results.job_done(unit, done.result)
+        cause = self._causes.of(unit, Phase.QUEUED) if done.result == "canceled" else None
+        if cause is StopCause.DEPENDENCY or self._must_repeat(unit, done.result):
+            self.reopen_request(unit)
+
+    def _stop_done(self, done: JobDone) -> None:
+        unit = done.unit.unit
+        self._requested_stops.pop(unit, None)
+        if self._must_repeat(unit, done.result):
+            self.reopen_request(unit)
+
+    def _must_repeat(self, unit: UnitName, result: str) -> bool:
+        """Whether a job with this result may have had no effect, so that the request is still open."""
+        has_failed = result in ("failed", "timeout", "error") and self._view.observed(unit).is_up
+        # If a start job replaced the stop job, it would normally be a later request. But the unit must stop
+        # anyway while it lacks its ticket.
+        lacks_ticket = result == "canceled" and any(self._view.row(unit).lacks.values())
+        return result == "unknown" or has_failed or lacks_ticket
 
     def stop_until_allowed(self, unit: UnitName) -> None:
         """Stop an instance that has no grant, for a ticket or a check. A per-node one starts again later."""
-        view, seen = self._view, self._view.observed(unit)
         self._gates.close(unit)
-        is_stopping = seen.job == "stop" or view.jobs.is_being_stopped(unit) or view.is_shutting_down
-        is_due = not (seen.is_down or seen.is_unclear or is_stopping or unit in view.stop_failed)
-        if is_due and self._barriers.is_clear(unit):
-            if not view.is_exclusive(unit):
-                self.wanted_at_boot(unit)
-            view.jobs.stop(unit)
+        if self._stops.is_due(unit) and not self._view.is_exclusive(unit):
+            self.start_later(unit)
+        self._stops.demand(unit)
 
     def suspend(self, unit: UnitName) -> None:
         """Stop an instance, and start it again after resume()."""
-        self._suspended[unit] = None
-        self.wanted_at_boot(unit)
-        self._view.jobs.stop(unit)
+        self._of(unit).is_suspended = True
+        self.start_later(unit)
+        self._stops.demand(unit, is_ordered=False)
 
     def resume(self, unit: UnitName) -> None:
         """End the effect of suspend()."""
-        self._suspended.pop(unit, None)
+        self._of(unit).is_suspended = False
         self._view.outbox.enqueue([unit])
 
     def _propagate_stop(self, unit: UnitName, seen: LocalUnit) -> None:
@@ -366,17 +374,15 @@ class PerNodeController:
         view, held, overridden = self._view, self._view.row(unit).stopped_with.items(), self._overridden
         if lasting := [item for item in overridden.pop(unit, ()) if item in held]:
             overridden[unit] = lasting
-        cause = view.stopped_with(unit)
+        cause, progress = view.stopped_with(unit), self._of(unit)
         if cause is not None and seen.is_gone and view.jobs.is_being_started(unit):
             return  # decide when that start is observed
-        is_newly_held, self._held[unit] = not self._held.get(unit), cause is not None
         if cause is None or seen.is_gone or seen.job == "stop":
-            return
-        if is_newly_held:
-            self._barriers.note_stopped_by(unit, cause)
-            view.jobs.stop(unit, self._stop_done)
+            progress.is_held = cause is not None
+        elif not progress.is_held:
+            progress.is_held = self._barriers.stop_with(unit, cause, self._stop_done) is not None
         elif self._is_started_despite(unit, seen, cause):
-            overridden[unit], self._held[unit] = list(held), False
+            overridden[unit], progress.is_held = list(held), False
             self._barriers.forget_stopped_by(unit)
 
     def _is_started_despite(self, unit: UnitName, seen: LocalUnit, cause: UnitName) -> bool:
@@ -396,38 +402,56 @@ class PerNodeController:
         The effect of a job is not saved until PID 1 shows the job, because a request that PID 1 has not
         received is lost if the agent dies.
         """
-        view, known = self._view, self._saved.run(unit)
+        view, known, progress = self._view, self._saved.run(unit), self._of(unit)
         job = view.observed(unit).job
         is_starting = view.jobs.is_being_started(unit) and job != "start"
         is_unsure = is_starting or (view.jobs.is_being_stopped(unit) and job != "stop")
-        handled = known.handled_revision
+        handled = known.handled_revision if is_unsure or progress.handled is None else progress.handled
         was_held = isinstance(known, SavedPerNodeRun) and known.is_held
         record = SavedPerNodeRun(
-            handled_revision=handled if is_unsure else max(self._handled.get(unit, handled), 0),
+            handled_revision=max(handled, 0),
             stopped_by=self._barriers.stopped_by.get(unit) or (known.stopped_by if is_starting else None),
-            is_start_pending=unit in self.pending
-            or self.recovery.is_lost(unit)
-            or (known.is_start_pending and is_starting),
-            is_started_by_hand=self._started_by_hand.get(unit) == view.row(unit).revision,
+            is_start_pending=unit in self.pending or (known.is_start_pending and is_starting),
+            is_started_by_hand=progress.started_by_hand == view.row(unit).revision,
             overridden=tuple(self._overridden.get(unit, ())),
-            is_held=was_held if is_unsure else self._held.get(unit, False),
-            stopped_revision=self._stopped_revisions.get(unit, 0),
-            is_recovering=unit in self._recovering,
+            is_held=was_held if is_unsure else progress.is_held,
+            stopped_revision=progress.stopped_revision,
+            is_recovering=progress.is_recovering,
         )
         self._saved.save(unit, record)
+
+    # Queries and notifications from other components
+
+    def note_stop(self, unit: UnitName, *, is_by_hand: bool) -> None:
+        """Record whether the latest stop of an instance is an administrator's."""
+        self._of(unit).stopped_revision = self._view.row(unit).revision if is_by_hand else 0
+        if is_by_hand:
+            self._life.restarts.forget(unit)  # the stop job may end before it is observed
+        self._view.outbox.enqueue([unit])
+
+    def stopped_revision(self, unit: UnitName) -> int:
+        """Return ``JobNote.stopped_revision``. An active hold shows that the instance has run since."""
+        view, row, progress = self._view, self._view.row(unit), self._progress.get(unit)
+        if not row.is_wanted or progress is None or progress.stopped_revision != row.revision:
+            return 0
+        is_down = view.observed(unit).is_gone and not view.observed(hold_of(unit)).is_up
+        return row.revision if is_down and not self.is_pending(unit) else 0
 
     def claims_reported(self) -> None:
         """Forget the pending claims, which the reporter has queued for the log."""
         self._pending_claims.clear()
 
+    def _handled(self, unit: UnitName) -> int | None:
+        return self._progress[unit].handled if unit in self._progress else None
+
     def is_handled(self, unit: UnitName) -> bool:
         """Whether this node has carried out the last request for a per-node unit."""
-        return unit in self._handled and self._handled[unit] >= self._view.row(unit).revision
+        return (handled := self._handled(unit)) is not None and handled >= self._view.row(unit).revision
 
     def is_pending(self, unit: UnitName) -> bool:
         """Whether this node's instance will be started as soon as possible, without another request."""
-        row = self._view.row(unit)
-        handled = self._handled.get(unit, self._saved.run(unit).handled_revision)
+        row, handled = self._view.row(unit), self._handled(unit)
+        handled = self._saved.run(unit).handled_revision if handled is None else handled
         is_unhandled = row.is_wanted and handled < row.revision
         is_intended = is_unhandled or unit in self.pending or unit in self._barriers.stopped_by
         return is_intended and self._may_be_here(unit)
@@ -440,7 +464,7 @@ class PerNodeController:
         view, seen = self._view, self._view.observed(unit)
         if seen.is_up or not starts_after_follower(view, unit):
             return False
-        if self.recovery.is_pausing(unit) or self._causes.awaited_provider(unit) is not None:
+        if self._retries.is_pausing(unit) or self._causes.awaited_provider(unit) is not None:
             return False
         is_starting = seen.is_called or view.jobs.is_being_started(unit)
         return self.is_pending(unit) or (is_starting and self._may_be_here(unit))
@@ -449,64 +473,30 @@ class PerNodeController:
         """Cancel the pending start of an instance, and count the last start request as carried out."""
         self._barriers.forget_stopped_by(unit)
         self.forget(unit)
-        self.recovery.lose(unit, "", rules_out_node=False)
+        if (instance := self._life.find(unit)) is not None:
+            self._life.clear_fault(instance)
         self.note_stop(unit, is_by_hand=True)
         if self._view.row(unit).is_wanted:
-            self._handled[unit] = self._view.row(unit).revision
+            self._of(unit).handled = self._view.row(unit).revision
 
-    def _is_limited_elsewhere(self, unit: UnitName) -> bool:
-        """Whether another node's new annotation limits the number of instances (docs/safety.md, 7.1)."""
-        state = self._view.state
-        return adoption.limit(self._view.row(unit), state.nodes, state.specs) is not None
-
-    def wanted_at_boot(self, unit: UnitName) -> None:
-        """Record that PID 1 tried to start a unit during the boot, before the cluster could decide."""
-        self.pending[unit] = None
-        self._recovering.pop(unit, None)
+    def start_later(self, unit: UnitName) -> None:
+        """Have a unit started as soon as it may. PID 1 may have skipped it during the boot."""
+        self.pending[unit], self._of(unit).is_recovering = None, False
         self._saved.save(unit, replace(self._saved.run(unit), is_start_pending=True))
 
     def forget(self, unit: UnitName) -> None:
         """Drop the pending start, because the unit has received a grant or a stop request."""
         self.pending.pop(unit, None)
-        self._recovering.pop(unit, None)
-        self._late_starts.pop(unit, None)
-
-    def discard(self, unit: UnitName) -> None:
-        """Drop what is known of a forgotten template instance."""
-        for table in (self._handled, self._held, self._stopped_revisions, self._started_by_hand):
-            table.pop(unit, None)
-        self.recovery.discard(unit)
+        if (progress := self._progress.get(unit)) is not None:
+            progress.is_recovering = progress.is_start_late = False
 
     def job_dropped(self, unit: UnitName) -> None:
         """Record that PID 1 dropped a start job, which therefore will never reach the gate."""
-        self._late_starts.pop(unit, None)
+        if (progress := self._progress.get(unit)) is not None:
+            progress.is_start_late = False
 
     def reopen_request(self, unit: UnitName) -> None:
         """Reopen the last request, because a job may have had no effect on the unit."""
-        self._started_by_hand.pop(unit, None)
-        if unit in self._handled:
-            self._handled[unit] = self._view.row(unit).revision - 1
-
-    def _start_done(self, done: JobDone) -> None:
-        unit = done.unit.unit
-        self.oneshot_results.job_done(unit, done.result)
-        cause = self._causes.of(unit, Phase.QUEUED) if done.result == "canceled" else None
-        if cause is StopCause.DEPENDENCY or self._must_repeat(unit, done.result):
-            self.reopen_request(unit)
-        elif (done.refusal or done.result in ("error", "dependency")) and self.recovery.covers(unit):
-            # The unit has not run, so neither its state nor its hold shows this failure.
-            self.lose(unit, done.refusal or f"its start job ended with result '{done.result}'")
-
-    def _stop_done(self, done: JobDone) -> None:
-        unit = done.unit.unit
-        self._requested_stops.pop(unit, None)
-        if self._must_repeat(unit, done.result):
-            self.reopen_request(unit)
-
-    def _must_repeat(self, unit: UnitName, result: str) -> bool:
-        """Whether a job with this result may have had no effect, so that the request is still open."""
-        has_failed = result in ("failed", "timeout", "error") and self._view.observed(unit).is_up
-        # If a start job replaced the stop job, it would normally be a later request. But the unit must stop
-        # anyway while it lacks its ticket.
-        lacks_ticket = result == "canceled" and any(self._view.row(unit).lacks.values())
-        return result == "unknown" or has_failed or lacks_ticket
+        if (progress := self._progress.get(unit)) is not None:
+            progress.started_by_hand = None
+            progress.handled = None if progress.handled is None else self._view.row(unit).revision - 1

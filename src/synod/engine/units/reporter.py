@@ -12,15 +12,14 @@ from synod.base.ids import UnitName
 from synod.base.usec import Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
-from synod.engine.protocol.events import DevicesLoaded, HardwareRead
+from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.units.annotations import Annotations
 from synod.engine.units.late import LateInstances
 from synod.engine.units.observations import Observations
-from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.per_node import NodePermit
 from synod.engine.units.registration import Registration
-from synod.model.commands import Command, ReportDevices
+from synod.model.commands import ReportDevices
 from synod.model.rows import VIRTUAL_LEVEL
-from synod.model.state import Change
 
 
 class Devices:
@@ -61,7 +60,7 @@ class Reporter:
         self,
         view: NodeView,
         proposals: Proposals,
-        per_node: PerNodeController,
+        per_node: NodePermit,
         late: LateInstances,
         lease: Usec,
     ) -> None:
@@ -83,51 +82,3 @@ class Reporter:
         if self._late.is_unreported(unit):
             self.annotations.compare_again()
         self.observations.recheck(unit)
-
-    def discard(self, unit: UnitName) -> None:
-        """Do nothing: the tables drop a forgotten template instance by themselves."""
-
-    def set_devices(self, loaded: DevicesLoaded) -> None:
-        """See Devices."""
-        self.devices.load(loaded)
-
-    def set_hardware(self, hardware: HardwareRead) -> None:
-        """See Registration."""
-        self.registration.note_hardware(hardware)
-
-    def end_replay(self) -> None:
-        """See Registration."""
-        self.registration.end_replay()
-
-    def register_again(self) -> None:
-        """See Registration."""
-        self.registration.register_again()
-
-    def specs_loaded(self) -> None:
-        """See Annotations."""
-        self.annotations.specs_loaded()
-
-    def compare_again(self) -> None:
-        """See Annotations."""
-        self.annotations.compare_again()
-
-    def applied(self, command: Command, change: Change) -> None:
-        """See Annotations."""
-        self.annotations.applied(command, change)
-
-    def unit_seen(self, unit: UnitName) -> None:
-        """See Observations."""
-        self.observations.unit_seen(unit)
-
-    def stays_down(self, unit: UnitName) -> None:
-        """See Observations."""
-        self.observations.stays_down(unit)
-
-    def note_waiting(self, unit: UnitName) -> None:
-        """See Observations."""
-        self.observations.note_waiting(unit)
-
-    @property
-    def is_complete(self) -> bool:
-        """See Observations."""
-        return self.observations.is_complete

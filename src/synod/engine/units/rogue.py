@@ -13,6 +13,7 @@ instance may still be uncommitted.
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.stops import Stops
 from synod.engine.context.view import NodeView
 from synod.engine.units.late import LateInstances
 from synod.model.commands import AlarmKind, Desired
@@ -23,8 +24,9 @@ from synod.model.unit_state import DOWN_JOBS, LocalUnit
 class RogueInstances:
     """Checks this node's exclusive units that have no grant."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, late: LateInstances) -> None:
+    def __init__(self, view: NodeView, stops: Stops, proposals: Proposals, late: LateInstances) -> None:
         self._view = view
+        self._stops = stops
         self._proposals = proposals
         self._late = late
         self._rogues: dict[UnitName, None] = {}
@@ -63,10 +65,10 @@ class RogueInstances:
             self._rogues.pop(unit, None)
         elif view.me in row.found:
             if view.must_stop_for_lease(unit) or self._is_stopped(row):
-                self._stop(unit, seen)
+                self._stops.demand(unit, is_ordered=False)
         elif unit not in self._rogues and seen.active != "deactivating" and seen.job not in DOWN_JOBS:
             self._rogues[unit] = None
-            self._alarm(unit, row, seen)
+            self._alarm(unit, row)
 
     def _is_known(self, row: Row) -> bool:
         """Whether the log has this node's current annotation, or needs no report about a missed one."""
@@ -78,12 +80,7 @@ class RogueInstances:
     def _is_stopped(self, row: Row) -> bool:
         return row.desired is Desired.STOPPED and row.revision > row.found[self._view.me]
 
-    def _stop(self, unit: UnitName, seen: LocalUnit) -> None:
-        is_stopping = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._view.is_shutting_down
-        if not is_stopping and unit not in self._view.stop_failed:
-            self._view.jobs.stop(unit)
-
-    def _alarm(self, unit: UnitName, row: Row, seen: LocalUnit) -> None:
+    def _alarm(self, unit: UnitName, row: Row) -> None:
         is_stopped = row.spec is None or row.spec.stops_rogue_copies
         runs, be, have = ("ran", "was", "had") if is_stopped else ("runs", "is", "has")
         holders = ", ".join(sorted(grant.node for grant in row.grants.values()))
@@ -97,4 +94,4 @@ class RogueInstances:
         kind = AlarmKind.EVENT if is_stopped else AlarmKind.ROGUE
         alarm(self._view, self._proposals, MessageId.ROGUE_COPY, text, unit, kind=kind)
         if is_stopped:
-            self._stop(unit, seen)
+            self._stops.demand(unit, is_ordered=False)

@@ -12,6 +12,7 @@ A per-node unit starts without a request to the log. Its node makes up for a run
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -46,30 +47,29 @@ class MissedRuns:
         """The last ``TimerRead.gate_failure`` of each timer that was dealt with."""
         self._timers_of: dict[UnitName, dict[UnitName, None]] = {}
         """The timers of each service."""
-        self._read_at: dict[UnitName, Usec] = {}
         self._busy: dict[UnitName, int] = {}
         """The timers that are being read or reported, each with the last log index before the read."""
-
-    @property
-    def deadline(self) -> Usec | None:
-        """When the next timer is read."""
-        if not self._read_at:
-            return None
-        return min((at for unit, at in self._read_at.items() if unit not in self._busy), default=None)
+        self._again: dict[UnitName, None] = {}
+        """Those of them that are read once more afterwards."""
 
     def note(self, unit: UnitName) -> None:
         """Have a timer read, if ``unit`` is that timer or its service. Call this when a unit has changed."""
         for timer in (unit,) if unit.endswith(".timer") else self._timers_of.get(unit, ()):
             if self._runs_here(timer):
-                self._read_at[timer] = self._view.now
+                self._view.timers.set((self, timer), self._view.now, partial(self._read, timer))
 
-    def tick(self) -> None:
-        """Read the timers that are due."""
-        for unit, at in list(self._read_at.items()):
-            if at <= self._view.now and unit not in self._busy:
-                del self._read_at[unit]
-                self._busy[unit] = self._view.state.applied
-                self._view.outbox.put(ReadTimer(unit=unit))
+    def _read(self, unit: UnitName) -> None:
+        if unit in self._busy:
+            self._again[unit] = None
+        else:
+            self._busy[unit] = self._view.state.applied
+            self._view.outbox.put(ReadTimer(unit=unit))
+
+    def _finish(self, unit: UnitName) -> int:
+        """End a read or a report, and return the log index before it."""
+        if self._again.pop(unit, False) is None:
+            self.note(unit)
+        return self._busy.pop(unit)
 
     def _runs_here(self, unit: UnitName) -> bool:
         view = self._view
@@ -83,7 +83,7 @@ class MissedRuns:
     def handle(self, read: TimerRead) -> None:
         """Compare a timer with the log, and report a new time or a missed run."""
         view, unit = self._view, read.unit
-        applied, service = self._busy.pop(unit), view.row(UnitName(read.service))
+        applied, service = self._finish(unit), view.row(UnitName(read.service))
         if not self._runs_here(unit):
             return
         if read.service:
@@ -131,11 +131,11 @@ class MissedRuns:
         return read.has_elapsed and is_unrequested and row.kept is None
 
     def _read_later(self, unit: UnitName) -> None:
-        self._read_at.setdefault(unit, Usec(self._view.now + RECHECK_USEC))
+        self._view.after((self, unit), RECHECK_USEC, partial(self._read, unit))
 
     def _report(self, unit: UnitName, next_run: NextRun, *, has_missed_run: bool = False) -> None:
         def settled(change: Change | None) -> None:
-            del self._busy[unit]
+            self._finish(unit)
             if change is None or change.refusal:
                 self._read_later(unit)
             elif has_missed_run:

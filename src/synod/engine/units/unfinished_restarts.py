@@ -4,8 +4,7 @@
 A restart continues the run of its unit. But it ends the hold, and its start half calls the gate, so in PID 1
 it looks like a stop request and a later start request. This record tells them apart, even for a new agent:
 
-- A per-node instance that a restart leaves down is lost (instance_recovery.py). An exclusive unit has its
-  grant for that purpose.
+- A per-node instance that a restart leaves down is lost (life_cycle.py).
 - The gate of an automatic restart (Restart=) makes no request that could undo a stop (jobs/restart.py).
 """
 
@@ -34,7 +33,7 @@ class UnfinishedRestarts:
         elif seen.job in RESTART_JOBS:
             if not seen.is_down and not self.has_begun(unit):
                 self._saved.save(unit, SavedRestart(has_begun=True))
-        elif is_stopping or not seen.is_down or (seen.is_gone and view.is_exclusive(unit)):
+        elif is_stopping or not seen.is_down or (seen.is_gone and view.is_placed(unit)):
             self.forget(unit)
 
     def has_begun(self, unit: UnitName) -> bool:

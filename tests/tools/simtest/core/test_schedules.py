@@ -11,7 +11,7 @@ from simtest import fuzz
 from simtest.core.schedules import choose, endure, name_fuzz_run, parse_numbers
 from simtest.log import fuzz as log
 from synod.engine.dependencies.stop_cause import StopCause, StopCauses
-from synod.engine.jobs.stop import StopRequests
+from synod.engine.jobs.intents import Intents
 from synod.log.protocol.dedup import EffectiveRequests
 
 
@@ -50,7 +50,7 @@ def test_a_fuzz_run_over_a_broken_log_is_shrunk(monkeypatch: pytest.MonkeyPatch)
 
 @pytest.mark.sweep(keep=0)
 def test_a_fuzz_run_over_broken_machines_is_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(StopRequests, "_may_request_stop", lambda self, unit: True)
+    monkeypatch.setattr(Intents, "may_request_stop", lambda self, unit: True)
     monkeypatch.setattr(StopCauses, "at_arrival", lambda self, request: StopCause.USER)
     small = (seed for seed in range(200) if len(fuzz.make_fuzz_run(seed).world.machines) <= 3)
     seed = next(filter(fails, small))

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The state of an exclusive unit on the node that holds its grant; docs/state-machines.md has a diagram.
+"""The state of a unit's instance on this node; docs/state-machines.md has a diagram.
 
-An ``ExclusiveRun`` covers a unit for the lifetime of a single grant, and the controller in exclusive.py
-drives it. Its ``RunState`` is the agent's progress with the unit. Its ``Attempt`` holds the evidence from
-which the controller decides why the unit is down: it failed, it finished, or PID 1 skipped its start because
-the gate was closed.
+life_cycle.py drives an ``Instance``. Its ``RunState`` is the agent's progress with the unit. Its ``Attempt``
+holds the evidence from which endings.py decides why the unit is down: it failed, it finished, or PID 1
+skipped its start because the gate was closed.
 """
 
 from collections.abc import Mapping
@@ -14,16 +13,17 @@ from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.transitions import Transitions
+from synod.base.usec import Usec
 from synod.engine.context.view import EPOCH_NONE
 from synod.engine.protocol.events import JobDone
 from synod.model.commands import Desired, Release, StopReason
 from synod.model.rows import Row
-from synod.model.saved_state import SavedExclusiveRun, SavedRun
+from synod.model.saved_state import SavedExclusiveRun, SavedFault, SavedRun
 from synod.model.unit_state import MOVING_STATES, RESTART_JOBS, LocalUnit
 
 
 class RunState(Enum):
-    """The agent's progress with one grant, not the unit's ActiveState. synodctl(1) documents the values."""
+    """The agent's progress with a unit, not the unit's ActiveState. synodctl(1) documents the values."""
 
     WAITING = "waiting"
     """No attempt is in progress and the agent has no job. If the unit is down, that is not an exit."""
@@ -32,24 +32,24 @@ class RunState(Enum):
     START_ABORTED = "start-aborted"
     """The agent's start job has not ended, but the agent has abandoned the attempt."""
     RUNNING = "running"
-    """The unit was started or found up. If it is down, the controller must find out why."""
+    """The unit was started or found up. If it is down, the agent must find out why."""
     STOPPING = "stopping"
     """The agent's stop job has not ended."""
     EXITED = "exited"
-    """The unit failed or finished by itself, and the release is not proposed yet."""
+    """The unit failed or finished by itself, and its permit has not dealt with that yet."""
     FAILED_STOPPING = "failed-stopping"
     """The unit failed, and the stop job for OnUnitFailure=stop has not ended."""
     RELEASING = "releasing"
-    """The release is proposed. The controller drops the run when the grant is gone."""
+    """The release of the grant is proposed. The instance is dropped when the grant is gone."""
 
 
 class RunInput(Enum):
     """The causes of a change of RunState."""
 
     START = auto()
-    """The controller requested a start job from PID 1."""
+    """The agent requested a start job from PID 1."""
     STOP = auto()
-    """The controller requested a stop job from PID 1."""
+    """The agent requested a stop job from PID 1."""
     JOB_DONE = auto()
     FOUND_STARTED = auto()
     """The unit is up, or a start can pass its open gate, or an earlier agent started it."""
@@ -62,9 +62,9 @@ class RunInput(Enum):
     REVIVED_AFTER_RESET = auto()
     """Like REVIVED, if the exit was the failure of a job that ended after a RESET."""
     RELEASE = auto()
-    """The controller proposed the release of the grant."""
+    """The agent proposed the release of the grant."""
     UNKNOWN_OUTCOME = auto()
-    """It is unknown whether the release was committed, so the run returns to its previous state.
+    """It is unknown whether the release was committed, so the instance returns to its previous state.
 
     This input returns to WAITING. The next two return to RUNNING and to EXITED.
     """
@@ -98,6 +98,7 @@ RUN_TRANSITIONS: Final[Transitions[RunState, RunInput]] = Transitions({
     },
     RunState.STOPPING: {
         RunInput.JOB_DONE: RunState.WAITING,
+        RunInput.STOP: RunState.STOPPING,  # a start may have replaced the earlier job
         RunInput.RESET: RunState.STOPPING,
     },
     RunState.EXITED: {
@@ -157,24 +158,22 @@ class Attempt:
 
     A start that is canceled while it is queued looks like a skipped start, which would satisfy Requires=.
     """
+    had_stop_job: bool = False
+    """A stop job, of whatever origin, has reached the unit since it was last seen starting or up."""
     is_inherited: bool = False
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""
-    """Why the agent's last job failed, or why it stopped the unit as failed; otherwise empty."""
+    """Why the agent's last job failed, or the unit while its stop was not proved; otherwise empty."""
     refusal: str = ""
     """Why PID 1 has refused the last job that failed. The journal has that already (job_notes.py)."""
+    was_refused: bool = False
+    """The agent's last job has failed before the unit ran, so neither its state nor its hold shows that."""
     is_failed_oneshot: bool = False
     """``LocalUnit.is_failed_oneshot`` while the stop was not proved."""
-    failed_check: str = ""
-    """How the unit's health check has failed, until the controller has requested the stop job."""
-    loss: str = ""
-    """Why a unit that must stay active counts as lost (losses.py). Only the end of the grant clears this."""
-    rules_out_node: bool = False
-    """Whether the loss counts as if the unit had reached FailureLimit= here."""
     was_up: bool = False
-    """The unit was up in this attempt or in an earlier attempt under the same grant."""
+    """The unit was up in this attempt or in an earlier attempt of the same instance."""
     was_in_transition: bool = False
-    """The unit was activating or deactivating under this grant, so a failed state is from this grant too."""
+    """The unit was activating or deactivating since then, so a failed state is not from before."""
 
     def has_failed(self, seen: LocalUnit) -> bool:
         """Whether a unit that is down failed in this attempt. A skipped start keeps an old failed state."""
@@ -190,17 +189,9 @@ class Attempt:
         """Record whether the loss of the next or the last job would go unnoticed."""
         self.is_unsure = is_unsure
 
-    def note_failure(self, reason: str) -> None:
-        """Record that the unit has failed, although PID 1 will report a clean stop."""
-        self.failure = reason
-
-    def note_failed_check(self, reason: str) -> None:
-        """Record that the unit is up, and must be stopped as failed."""
-        self.failed_check = reason
-
-    def note_loss(self, reason: str, *, rules_out_node: bool = False) -> None:
-        """Record that the unit must be stopped, and its grant released as failed."""
-        self.loss, self.rules_out_node = reason, rules_out_node
+    def note_own_job(self, *, is_stop: bool) -> None:
+        """Record that the agent has requested a start or stop job."""
+        self.had_stop_job = is_stop
 
     def note_up(self) -> None:
         """Record that the unit is up, or was up under an earlier agent."""
@@ -209,7 +200,9 @@ class Attempt:
     def note_activity(self, seen: LocalUnit, *, is_starting: bool) -> None:
         """Record that the unit has a process or a job, or that the agent has requested a job."""
         self.is_unsure = self.is_unsure and seen.is_gone
-        self.is_inherited, self.failed_check = False, ""
+        self.is_inherited = False
+        if seen.job == "stop" or seen.is_up or seen.active == "activating":
+            self.had_stop_job = seen.job == "stop"
         if seen.unproved and (is_starting or seen.job == "start"):
             self.failure = ""  # the new run has a result of its own, and may never be seen active
         elif seen.unproved and not (seen.job or seen.awaits_check):
@@ -221,7 +214,7 @@ class Attempt:
                 self.failure = self.failure or seen.remains
 
     def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
-        """Record whether PID 1 may have skipped a start, after the controller has set the gate."""
+        """Record whether PID 1 may have skipped a start, after the permit has set the gate."""
         if not is_open:
             self.was_gate_closed = True
         elif seen.is_up or seen.is_populated:
@@ -231,6 +224,10 @@ class Attempt:
         self.was_up = self.was_up or seen.is_up
         if is_open and seen.is_up:
             self.failure = ""  # a start or restart job has replaced the agent's stop job
+
+    def note_gate_closed(self) -> None:
+        """Record that the gate may have kept PID 1 from starting the unit."""
+        self.was_gate_closed = True
 
     def note_gate_passed(self) -> None:
         """Record that a start waited at the gate until it opened."""
@@ -253,9 +250,10 @@ class Attempt:
             of_job = f"its start job ended with result '{done.result}'"
             self.failure = done.refusal or (seen.failure_text if seen.active == "failed" else of_job)
             self.refusal = done.refusal
+            self.was_refused = bool(done.refusal) or done.result in ("error", "dependency")
 
     def note_evaluated(self) -> None:
-        """Record that the controller has decided why the unit is down."""
+        """Record that the agent has decided why the unit is down."""
         self.is_inherited = False
 
     def forget_skips(self) -> None:
@@ -264,27 +262,36 @@ class Attempt:
 
     def reset(self) -> None:
         """Forget the evidence from which a unit that is down would be considered to have exited."""
-        self.is_inherited, self.has_begun, self.failure, self.failed_check = False, False, "", ""
+        self.is_inherited, self.has_begun, self.was_refused, self.failure = False, False, False, ""
 
 
 @dataclass(slots=True)
-class ExclusiveRun:
-    """A unit under a single grant of this node. While a run exists, the node needs its watchdog.
+class Instance:
+    """A unit on this node. An exclusive unit has a new one for each grant, and needs the watchdog for it.
 
     The methods that change the state raise AssertionError if RUN_TRANSITIONS lacks the transition.
     """
 
-    epoch: Epoch
+    unit: UnitName
+    epoch: Epoch = EPOCH_NONE
     handled_revision: int = 0
-    """Log index of the last stop request that this run has handled, or a later index."""
+    """Log index of the last stop request that this instance has handled, or a later index."""
     attempt: Attempt = field(default_factory=Attempt)
     state: RunState = RunState.WAITING
     origin: RunState = RunState.WAITING
-    """WAITING or RUNNING: the state that the run left for EXITED or RELEASING. It may return there."""
+    """WAITING or RUNNING: the state that the instance left for EXITED or RELEASING. It may return there."""
     job: int | None = None
     """Number of the agent's unfinished job, in the four states that have such a job."""
     exit_report: Release | None = None
     """The release that reports the exit: in EXITED and FAILED_STOPPING, and in RELEASING after them."""
+    fault: SavedFault | None = None
+    """Why the unit is stopped, and then counts as failed whatever PID 1 will show. The first cause wins."""
+    has_hold: bool = False
+    """The hold is active for a run that was judged already."""
+    is_hold_read: bool = False
+    """The hold was read again after the end of the run. Its last state may be older than the unit's."""
+    spared_until: int = 0
+    """Until when a start job that has replaced a user's stop may make its request at the gate."""
     is_prepared: bool = False
     """PID 1 was asked to load the unit ahead of its start."""
     served_request: int = 0
@@ -295,8 +302,6 @@ class ExclusiveRun:
     """The release was proposed. The log may have it, also after the proposal has timed out."""
     is_start_admitted: bool = False
     """The unit's start job has found the gate open, so it will make no request, whoever has enqueued it."""
-    kept_failure: str = ""
-    """The failure that began a stop, kept across reset() for the release. The next start clears it."""
 
     @property
     def is_starting(self) -> bool:
@@ -316,13 +321,15 @@ class ExclusiveRun:
     def start(self, job: int) -> None:
         """Begin an attempt with the start job ``job``."""
         self._advance(RunInput.START)
-        self.job, self.kept_failure = job, ""
+        self.job = job
+        self.attempt.note_own_job(is_stop=False)
         self.attempt.forget_skips()
 
     def stop(self, job: int) -> None:
         """Wait for the stop job ``job``."""
         self._advance(RunInput.STOP)
         self.job = job
+        self.attempt.note_own_job(is_stop=True)
 
     def job_done(self, done: JobDone, seen: LocalUnit) -> None:
         """Record the result of the job that was passed to start() or stop()."""
@@ -334,7 +341,6 @@ class ExclusiveRun:
         """Record that the unit was started, by the agent or in any other way."""
         if self.state not in _STARTED:
             self._advance(RunInput.FOUND_STARTED)
-            self.kept_failure = ""
 
     def note_activity(self, seen: LocalUnit) -> None:
         """Record that the unit has a process or a job. That cancels an exit which is not proposed yet."""
@@ -349,10 +355,22 @@ class ExclusiveRun:
         state = self.origin if self.state is RunState.FAILED_STOPPING else self.state
         self.attempt.note_progress(seen, is_started=state in _STARTED)
 
-    def keep_failure(self) -> None:
-        """Remember the failure for which the unit is being stopped, if any, beyond the next reset()."""
-        failure = self.exit_report.reason if self.exit_report is not None else self.attempt.failure
-        self.kept_failure = self.kept_failure or (failure if self.is_stopping else self.attempt.failed_check)
+    def note_fault(self, fault: SavedFault | None) -> None:
+        """Record why the unit must stop as failed, or with None that this is over."""
+        self.fault = fault
+
+    def note_hold(self, *, is_judged: bool, is_read: bool = False) -> None:
+        """Set ``has_hold`` and ``is_hold_read``."""
+        self.has_hold, self.is_hold_read = is_judged, is_read
+
+    def spare_start(self, until: Usec) -> None:
+        """Set ``spared_until``."""
+        self.spared_until = until
+
+    def renew(self) -> None:
+        """Forget an end that was dealt with, so that the unit may be started again."""
+        self.reset()
+        self.attempt = Attempt()
 
     def reset(self) -> None:
         """Abandon the attempt, so that it is no longer an exit if the unit is down. No job is canceled."""
@@ -373,7 +391,7 @@ class ExclusiveRun:
         self.may_be_released = True
 
     def release_unknown(self) -> None:
-        """Return to the state before release(), so that the controller decides again."""
+        """Return to the state before release(), so that the permit decides again."""
         if self.exit_report is not None:
             self._advance(RunInput.UNKNOWN_OUTCOME_AFTER_EXIT)
         elif self.origin is RunState.RUNNING:
@@ -412,32 +430,34 @@ class ExclusiveRun:
         self.state = RUN_TRANSITIONS.next(self.state, cause)
 
 
-def _started_earlier(epoch: Epoch, attempt: Attempt, exit_report: Release | None = None) -> ExclusiveRun:
-    """Return the run of a unit that an earlier agent started, and whose exit it may have recorded."""
-    run = ExclusiveRun(epoch, attempt=attempt)
-    run.found_started()
+def _started_earlier(instance: Instance, exit_report: Release | None = None) -> Instance:
+    """Record that an earlier agent started an instance, and may have recorded its exit."""
+    instance.found_started()
     if exit_report is not None:
-        run.exited(exit_report)
-    return run
+        instance.exited(exit_report)
+    return instance
 
 
-def restore_runs(
+def restore_grants(
     node: NodeName, gates: Mapping[UnitName, Epoch], saved: Mapping[UnitName, SavedRun]
-) -> dict[UnitName, ExclusiveRun]:
-    """Rebuild the runs of an earlier agent of this boot from its open gates and its saved state."""
-    granted = {unit: epoch for unit, epoch in gates.items() if epoch != EPOCH_NONE}
-    runs = {unit: _started_earlier(epoch, Attempt(is_inherited=True)) for unit, epoch in granted.items()}
+) -> dict[UnitName, Instance]:
+    """Rebuild the granted instances of an earlier agent of this boot from its gates and its saved state."""
+    found = {
+        unit: _started_earlier(Instance(unit, epoch, attempt=Attempt(is_inherited=True)))
+        for unit, epoch in gates.items()
+        if epoch != EPOCH_NONE
+    }
     for unit, record in saved.items():
-        begun = record.begun_epoch if isinstance(record, SavedExclusiveRun) else EPOCH_NONE
-        if begun and gates.get(unit, begun) == begun:
-            runs[unit] = _started_earlier(begun, Attempt(is_inherited=True, has_begun=True))
-        if isinstance(record, SavedExclusiveRun) and record.unannotated_epoch and unit not in runs:
-            runs[unit] = ExclusiveRun(record.unannotated_epoch)
-        if record.is_start_pending and unit in runs:
-            runs[unit].attempt.note_unsure(is_unsure=True)
-        exit_report = record.release if isinstance(record, SavedExclusiveRun) else None
-        if exit_report is None or (exit_report.unit, exit_report.node) != (unit, node):
+        run = record if isinstance(record, SavedExclusiveRun) else SavedExclusiveRun()
+        if run.begun_epoch and gates.get(unit, run.begun_epoch) == run.begun_epoch:
+            attempt = Attempt(is_inherited=True, has_begun=True)
+            found[unit] = _started_earlier(Instance(unit, run.begun_epoch, attempt=attempt))
+        if run.unannotated_epoch and unit not in found:
+            found[unit] = Instance(unit, run.unannotated_epoch)
+        if record.is_start_pending and unit in found:
+            found[unit].attempt.note_unsure(is_unsure=True)
+        if run.release is None or (run.release.unit, run.release.node) != (unit, node):
             continue  # a record copied from another node would release the grant of a running instance
-        if gates.get(unit, exit_report.epoch) == exit_report.epoch:
-            runs[unit] = _started_earlier(exit_report.epoch, Attempt(), exit_report)
-    return runs
+        if gates.get(unit, run.release.epoch) == run.release.epoch:
+            found[unit] = _started_earlier(Instance(unit, run.release.epoch), run.release)
+    return found

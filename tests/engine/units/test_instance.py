@@ -9,7 +9,7 @@ from simtest.world import CheckedWorld
 from synod.base.ids import Epoch, NodeName
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.engine.status import cluster as status
-from synod.engine.units.exclusive_state import ExclusiveRun, RunState
+from synod.engine.units.instance import Instance, RunState
 from synod.model.commands import Release, StopReason
 from synod.model.spec import Reaction
 from synod.model.unit_state import LocalUnit
@@ -113,7 +113,7 @@ def test_a_per_node_unit_has_no_run_state() -> None:
 @pytest.mark.parametrize("has_exited", [False, True])
 @pytest.mark.parametrize("origin", [RunState.WAITING, RunState.RUNNING])
 def test_a_release_with_an_unknown_outcome_is_taken_back(origin: RunState, has_exited: bool) -> None:
-    run = ExclusiveRun(EXIT.epoch)
+    run = Instance(EXIT.unit, EXIT.epoch)
     if origin is RunState.RUNNING:
         run.found_started()
     if has_exited:
@@ -126,7 +126,7 @@ def test_a_release_with_an_unknown_outcome_is_taken_back(origin: RunState, has_e
 
 
 def test_a_reset_during_a_release_forgets_the_exit() -> None:
-    run = ExclusiveRun(EXIT.epoch)
+    run = Instance(EXIT.unit, EXIT.epoch)
     run.found_started()
     run.exited(EXIT)
     run.release()
