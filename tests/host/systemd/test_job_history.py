@@ -1,13 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The signals are those that systemd 252 has sent for app.service, which requires engine.service."""
 
+import pytest
+
 from synod.host.systemd.job_history import JOBS_MAX, JobHistory
 
 
 def heard(signals: str) -> JobHistory:
-    """Take words such as "+7:app" for JobNew, "7:running" for PropertiesChanged and "-7" for JobRemoved."""
+    """Take words such as "+7:app" for JobNew, "7:running" for PropertiesChanged and "-7" for JobRemoved.
+
+    "=7" is the PropertiesChanged of a unit that has that job.
+    """
     history = JobHistory()
     for word in signals.split():
+        if word[0] == "=":
+            history.shown(int(word[1:]))
+            continue
         number, _, text = word.lstrip("+-").partition(":")
         handle = {"+": history.added, "-": history.removed}.get(word[0], history.changed)
         handle(int(number), text or "done")
@@ -33,6 +41,30 @@ def test_a_named_job_has_no_earlier_job():
 def test_only_an_unchanged_state_is_a_merge():
     history = heard("+190:engine +192:hold +191:app 192:running 191:waiting 192:running -192 191:running")
     assert [history.latest(unit).merges for unit in ("engine", "app", "hold")] == [0, 1, 1]
+
+
+HOLD, PENDING = "synod-hold@app.service", "synod-pending@app.target"
+
+
+@pytest.mark.parametrize(
+    ("signals", "is_named"),
+    [
+        # systemd 262, for "systemctl stop engine app"
+        (f"=1 +1:engine =2 +2:app =3 +3:{HOLD}", True),
+        (f"=2 +2:app =1 +1:engine =3 +3:{PENDING}", True),
+        # "systemctl stop engine"
+        (f"=1 +1:engine =3 =2 +2:app +3:{HOLD}", False),
+        (f"=1 +1:engine =2 =3 +3:{HOLD} +2:app", False),
+        (f"=1 +1:engine =3 =2 +2:app =3 +3:{HOLD}", False),
+        # Other requests follow it.
+        (f"=1 +1:engine =3 =2 +3:{HOLD} +2:app =4 +4:other", False),
+        (f"=1 +1:engine =2 +2:app 2:running =3 +3:{HOLD}", False),
+        # The bus is congested, so that a job has ended before the others were announced.
+        (f"=1 +1:engine =4 +4:other -4 =2 +2:app -2 =3 +3:{PENDING}", False),
+    ],
+)
+def test_a_named_job_is_announced_before_its_hold_signals_a_job(signals, is_named):
+    assert heard(signals).latest("app").is_named is is_named
 
 
 def test_a_job_that_is_announced_late_belongs_to_its_transaction():

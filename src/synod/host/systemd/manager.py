@@ -537,8 +537,9 @@ class Manager:
             self.history.changed(int(signal.path.rpartition("/")[2]), plain(signal.body[1].get("State", "")))
         elif signal.interface == PROPERTIES:
             state, sub = (plain(signal.body[1].get(key, "")) for key in ("ActiveState", "SubState"))
-            has_job = "Job" in signal.body[1] and job_of(signal.body[1])[0] != 0
-            self._watches.changed(signal.path, state, sub, has_job=has_job)
+            if job_id := job_of(signal.body[1])[0] if "Job" in signal.body[1] else 0:
+                self.history.shown(job_id)
+            self._watches.changed(signal.path, state, sub, has_job=job_id != 0)
         elif signal.interface == MANAGER:
             self._manager_signal(signal.member, signal.body)
 

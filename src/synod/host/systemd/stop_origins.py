@@ -11,7 +11,7 @@ If the agent has missed the signals, the jobs from the time of the stop (job_jou
 transaction.
 
 Even with such a cause a request may name the unit afterwards, as "systemctl stop engine app" does.
-PID 1 merges it into the existing job.
+PID 1 merges it into the existing job. From systemd 262 on, one transaction has both jobs.
 
 Source: systemd.unit(5), "[Unit] Section Options"; org.freedesktop.systemd1(5).
 """
@@ -77,6 +77,8 @@ async def find_origin(manager: Manager, unit: UnitName) -> StopOrigin | None:
             return None
         job_id = missed.job_id
     through, name, step = list[UnitName](), unit, await _Search(manager, unit, unit, job_id, missed).run()
+    if step is not None and step.kind is OriginKind.STOPPED and known is not None and known.is_named:
+        return None
     while step is not None and step.kind is OriginKind.STOPPED:  # the ids decrease, so this ends
         name = step.source
         if (earlier := await _Search(manager, unit, name, step.job, missed).run()) is None:
