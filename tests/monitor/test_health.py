@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The monitor and real stubs run real commands, for an agent's socket that has fixed settings."""
 
+import os
 import re
 import socket
 import socketserver
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from synod.api import methods, wire
+from synod.lab import cgroup
 from tests.monitor.processes import WAIT_SEC, MonitorProcess, program_of, suspend, wait
 from tests.paths import ROOT
 
@@ -184,6 +186,23 @@ def test_checks_go_on_after_a_sigstop(checks):
     suspend(checks.stubs[unit].pid)
     (checks.root / "ill").touch()
     wait(lambda: checks.reasons[unit])
+
+
+@pytest.mark.root
+def test_a_frozen_stub_is_reported_and_no_failure_of_the_unit(checks):
+    unit, group = checks.start("web", "echo >>runs", timeout_usec=3_000_000), f"pytest{os.getpid()}f"
+    wait(lambda: checks.passed)
+    try:
+        for file in cgroup.make(group):
+            file.write_text(str(checks.stubs[unit].pid))
+        cgroup.freeze(group, is_frozen=True)
+        wait(lambda: f"systemctl thaw synod-health@{unit}.service" in checks.errors[unit])
+        runs = checks.runs("runs")
+        cgroup.freeze(group, is_frozen=False)
+        wait(lambda: checks.runs("runs") > runs + 1)
+        assert (checks.errors[unit], checks.reasons[unit]) == ("", [])
+    finally:
+        cgroup.destroy(group)
 
 
 def test_a_check_that_hangs_is_killed_without_the_monitor(checks):

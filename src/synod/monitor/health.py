@@ -49,9 +49,9 @@ def serve(stub: Stub, unit: str) -> NoReturn:
             stub.receive(now() + (settings["interval_usec"] if settings else RETRY_USEC))
         is_first = False
         previous, settings = settings, fetch_settings(unit, error)
-        if not settings or settings != previous:
+        if not settings or settings != previous or (ended := _run(stub, unit, settings)) is None:
             failures = successes = 0
-        elif (ended := _run(stub, settings)).error:
+        elif ended.error:
             program = settings["argv"][0]
             failures, successes, error = 0, 0, absence(program) or f"cannot execute {program}: {ended.error}"
         else:
@@ -63,9 +63,12 @@ def serve(stub: Stub, unit: str) -> NoReturn:
                 call("health-check-passed", {"unit": unit}, AGENT_SEC)
 
 
-def _run(stub: Stub, settings: "HealthCheck") -> Ended:
+def _run(stub: Stub, unit: str, settings: "HealthCheck") -> Ended | None:
+    """Return None if the stub was frozen, because the timeout then says nothing about the unit."""
     stub.run(settings["argv"], settings["timeout_usec"])
-    return Ended.parse(stub.receive_or_kill(now() + settings["timeout_usec"]))
+    own_unit = f"synod-health@{unit}.service"
+    words, was_silent = stub.receive_or_kill(now() + settings["timeout_usec"], unit, own_unit)
+    return None if was_silent else Ended.parse(words)
 
 
 def _count(stub: Stub, unit: str, settings: "HealthCheck", ended: Ended, failures: int) -> int:

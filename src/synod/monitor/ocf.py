@@ -5,11 +5,9 @@ This is ocf/runner.py with a stub in place of the runner's own system calls. The
 resource's files, so a monitor that comes late cannot remove those of the unit's next run.
 """
 
-from typing import Final
-
 from synod.early.agent_call import report_failed_check
 from synod.host.paths import Paths
-from synod.monitor.stub import Ended, Stub, now
+from synod.monitor.stub import REPORT_SEC, Ended, Stub, now
 from synod.ocf import saved
 from synod.ocf.actions import command_of, not_executed
 from synod.ocf.machine import Lifecycle
@@ -26,9 +24,6 @@ from synod.ocf.protocol import (
     Unhealthy,
 )
 from synod.ocf.runner import REQUESTS, UNKNOWN_REQUEST, extension_of, line_of, reply_of
-
-_AGENT_SEC: Final = 0.5
-"""How long the agent may take for a report. A stub that is to stop waits a second for the monitor."""
 
 
 class Resource:
@@ -61,10 +56,13 @@ class Resource:
             event = self._wait()
 
     def _wait(self) -> Event:
-        receive = (
-            self._stub.receive_or_kill if self._unfinished and not self._is_killed else self._stub.receive
-        )
-        match words := receive(self._machine.deadline):
+        if self._unfinished and not self._is_killed:
+            words: list[str] | None = self._stub.receive_or_kill(
+                self._machine.deadline, self._unit, self._unit
+            )[0]
+        else:
+            words = self._stub.receive(self._machine.deadline)
+        match words:
             case ["stop"]:
                 return Request.STOP
             case ["request", word] if word in REQUESTS:
@@ -96,7 +94,7 @@ class Resource:
                 if effect.is_lasting:
                     stub.notify(f"STATUS={line}")
             case Unhealthy(problem):
-                report_failed_check(unit, problem, _AGENT_SEC)
+                report_failed_check(unit, problem, REPORT_SEC)
             case Reply():
                 stub.reply(reply_of(self._saved, effect))
             case Exit(status, is_stopped):

@@ -26,7 +26,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.early.agent_call import call
 
+_SILENCE_USEC: Final = 5 * USEC_PER_SEC
+"""How long a stub may take for a kill. It needs up to a second, and may be suspended for 2.5 s."""
+REPORT_SEC: Final = 0.5
+"""How long the agent may take for a report. A stub that is to stop waits a second for the monitor."""
 _READ_BYTES: Final = 4096
 _LINE_BYTES_MAX: Final = 16 << 20
 """More than the environment of a program can hold."""
@@ -104,15 +109,24 @@ class Stub:
             raise GoneError
         self._lines += lines
 
-    def receive_or_kill(self, deadline: int | None) -> list[str]:
+    def receive_or_kill(self, deadline: int | None, unit: str, own_unit: str) -> tuple[list[str], bool]:
         """Return the next message while a command runs, and kill the command at its deadline.
 
         Only the stub knows whether the command is late, or the stub itself was held up by the journal.
+        While the stub in ``own_unit`` does not answer, tell the agent that ``unit`` is not checked. The
+        second result is whether that has happened.
         """
-        while (words := self.receive(deadline)) is None:
-            self.kill()
-            deadline = None
-        return words
+        if (words := self.receive(deadline)) is not None:
+            return words, False
+        self.kill()
+        error = f"{own_unit} does not answer; if it is frozen, run on that node: systemctl thaw {own_unit}"
+        was_silent = False
+        while (words := self.receive(now() + _SILENCE_USEC)) is None:
+            was_silent = True
+            call("health-check", {"unit": unit, "error": error}, REPORT_SEC)
+        if was_silent:
+            call("health-check", {"unit": unit}, REPORT_SEC)
+        return words, was_silent
 
     def run(
         self,

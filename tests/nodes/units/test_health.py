@@ -59,6 +59,23 @@ def test_the_check_follows_each_run_of_its_unit(cluster: Cluster) -> None:
         assert (cluster.active(CHECK), cluster.show(UNIT)["desired"]) == ([], "stopped")
 
 
+def test_a_frozen_check_is_a_warning_and_no_failure(cluster: Cluster) -> None:
+    with cluster.units(
+        {UNIT: with_check("true")[UNIT] + "HealthCheckTimeoutSec=2\nHealthCheckThreshold=1\n"}
+    ):
+        cluster.ok("node3", "systemctl", "start", UNIT)
+        cluster.wait(lambda: cluster.active(CHECK) == ["node1"], "the check runs")
+        cluster.wait(lambda: cluster.run("node1", "pgrep", "-f", "SYNOD_[L]INE").stdout, "its stub rests")
+        first = cluster.invocation("node1", UNIT)
+        cluster.ok("node1", "systemctl", "freeze", CHECK)
+        cluster.wait(
+            lambda: f"thaw {CHECK}" in cluster.run("node3", "synodctl", "is-healthy").stdout, "a warning"
+        )
+        cluster.ok("node1", "systemctl", "thaw", CHECK)
+        cluster.wait(lambda: cluster.show(UNIT)["health"] == "ok", "the warning has ended")
+        assert cluster.invocation("node1", UNIT) == first
+
+
 def test_a_frozen_unit_is_a_warning_and_can_be_moved(cluster: Cluster) -> None:
     def health() -> str:
         return cluster.run("node3", "synodctl", "is-healthy").stdout
