@@ -60,6 +60,7 @@ def test_the_set_is_complete():
         "synod-ocf-promoted@.service",
         "synod-ocf-stop@.service",
         "synod-ocf@.service",
+        "synod-outlast@.target",
         "synod-pending@.target",
         "synod-pre.target",
         "synod-proof@.service",

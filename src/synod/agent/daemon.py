@@ -353,6 +353,7 @@ class Daemon:
         networks.serve_peers(self.member.calls)
         survey.serve_peers(self, self.member.calls)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
+        self.member.run_until_stopped(self._unit_monitor.shutdown_order.run())
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
         # The boot may have ended since the query above, while there was no engine to get that event.

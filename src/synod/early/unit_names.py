@@ -26,6 +26,7 @@ OWN_UNITS = (
     "synod-gate@",
     "synod-hold@",
     "synod-pending@",
+    "synod-outlast@",
     "synod-shutdown.",
     "synod-isolate.",
     "synod-watchdog.",

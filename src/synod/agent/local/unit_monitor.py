@@ -12,6 +12,7 @@ from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.annotations import Annotations
 from synod.agent.local.device_waits import DeviceWaits
 from synod.agent.local.jobs import JobRunner
+from synod.agent.local.shutdown_order import ShutdownOrder
 from synod.agent.local.watched_units import WatchedUnits
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName, node_of_host
@@ -61,6 +62,7 @@ class UnitMonitor:
         self.annotations = Annotations(
             self.manager, self.jobs, self._watched, generated, journal, feed, defaults
         )
+        self.shutdown_order = ShutdownOrder(self.manager)
         self._device_waits = DeviceWaits(self.manager)
         self._gate_files = gate_files
         self._feed = feed
@@ -109,7 +111,7 @@ class UnitMonitor:
 
     def on_connected(self) -> None:
         """Look for changes, because the signal of a reload may have been missed."""
-        self.annotations.note_reload()
+        self.on_reloading(is_reloading=False)
         self._device_waits.review()
 
     def on_disconnected(self) -> None:
@@ -135,6 +137,8 @@ class UnitMonitor:
             self._feed(JobDropped(unit=job.unit, is_late=job.result == "timeout"))
         if job.result == "done" and job.unit in self._watched:
             self.job_done(job.unit)
+        if job.unit not in self._watched:
+            self.shutdown_order.note_job(job.unit)
         if job.unit.startswith("synod-gate@"):
             self._device_waits.on_gate_ended()
 
@@ -142,6 +146,7 @@ class UnitMonitor:
         """Read the annotations when a reload has ended."""
         if not is_reloading:
             self.annotations.note_reload()
+            self.shutdown_order.note_reload()
 
     def on_boot_over(self) -> None:
         """Record the end of the boot, after which gates wait for the cluster."""

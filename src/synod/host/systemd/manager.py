@@ -288,6 +288,10 @@ class Manager:
         """Return the units whose jobs wait for a job. Raises CallError if that job has ended."""
         return tuple(UnitName(row[1]) for row in (await self._call("GetJobAfter", "u", job_id)).body[0])
 
+    async def ordered_before(self, unit: UnitName) -> list[UnitName]:
+        """Return the units that a unit comes after, by its own After= or by their Before=."""
+        return list(await self._property(path_of(unit), UNIT, "After"))
+
     async def required_paths(self, unit: UnitName) -> tuple[str, ...]:
         """Return the paths in a unit's ConditionPathExists= that have neither the prefix "|" nor "!"."""
         conditions = await self._property(path_of(unit), UNIT, "Conditions")
