@@ -13,9 +13,9 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.disk_rules import allowed_nodes, is_reserved
+from synod.model.disk_rules import is_reserved
 from synod.model.disks import Disk
-from synod.model.rows import NodeRow, Row
+from synod.model.rows import NodeRow, Row, allowed_nodes
 from synod.model.unit_state import UP_STATES, may_have_disk
 
 
