@@ -59,8 +59,8 @@ def compare(one: dict[Cell, Outcome], other: dict[Cell, Outcome], known: dict[st
     """
     differing = {}
     for cell, found in other.items():
-        text = outcome.difference(cell.rule, one[cell], found)
-        if text and outcome.difference(cell.rule, known.get(cell.title, one[cell]), found):
+        text = outcome.difference(cell, one[cell], found)
+        if text and outcome.difference(cell, known.get(cell.title, one[cell]), found):
             differing[cell] = text
     for cell, text in differing.items():
         print(f"{cell.title}: {text} ({intended(cell) or 'NO REASON'})")

@@ -2,7 +2,8 @@
 """The conformance matrix of dependencies, events and unit types, and the unit files of every cell.
 
 Every cell has a unit *db*, which the event affects, and a unit *web*; some cells also have a unit *app*. In
-the cluster, each of these units runs on a different node.
+the cluster, each of these units runs on a different node. Only if a command names both db and web, they
+share a node, because systemctl stops and restarts the units of its own node.
 """
 
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ SLOW_SEC: Final = 6
 TIMEOUT_SEC: Final = 3
 """Long enough for any start that waits for nothing, also on a busy machine."""
 STOP_SEC: Final = 1
-"""How long an unclean stop takes: what does not wait for it is over sooner."""
+"""How long a slow stop takes: what does not wait for it is over sooner."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,6 +105,17 @@ class Event:
     kinds: tuple[str, ...] = ("notify", "oneshot", "target")
     is_unclean: bool = False
     """Whether every stop takes STOP_SEC, and leaves its unit failed."""
+    both: tuple[str, ...] = ()
+    """The roles that a command with several units names, in its order.
+
+    Before systemd 262, systemctl makes a request for each. So that the second always meets the jobs of the
+    first, every stop and the start of db take STOP_SEC.
+    """
+
+    @property
+    def needs_running_units(self) -> bool:
+        """Whether the rule's units are started beforehand."""
+        return self.verb != "start" if self.both else bool(self.role)
 
 
 _PROCESS: Final = ("notify",)
@@ -122,6 +134,12 @@ EVENTS: Final = (
     Event(name="unclean stop", verb="stop", role="db", kinds=_PROCESS, is_unclean=True),
     Event(name="unclean restart", verb="restart", role="db", kinds=_PROCESS, is_unclean=True),
 )
+SEVERAL: Final = tuple(
+    Event(name=f"{verb} both, {both[0]} first", verb=verb, both=both, kinds=_PROCESS)
+    for verb in ("start", "stop", "restart")
+    for both in (_BOTH, _BOTH[::-1])
+)
+_RULES_OF_SEVERAL: Final = ("After=", "Wants=", "Requires=", "BindsTo=", "PartOf= After=", "chain", "group")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,7 +163,17 @@ class Cell:
     @property
     def acted_on(self) -> tuple[str, ...]:
         """The roles that the event's command names."""
-        return (self.event.role,) if self.event.role else self.rule.starts
+        return self.event.both or ((self.event.role,) if self.event.role else self.rule.starts)
+
+    @property
+    def ordered(self) -> tuple[tuple[str, str], ...]:
+        """``Rule.ordered``, without two named units whose jobs may be in separate transactions."""
+        is_required = not self.rule.keys.get("web", {}).keys().isdisjoint(("Requires", "BindsTo"))
+        return tuple(pair for pair in self.rule.ordered if is_required or {*pair} != {*self.event.both})
+
+    def place(self, role: str) -> str:
+        """Return the role on whose node the unit of a role runs."""
+        return "web" if role in self.event.both else role
 
     def text(self, role: str, node: str = "") -> str:
         """Return the unit file of a role; with a node, the dependencies are those of the cluster."""
@@ -169,6 +197,8 @@ class Cell:
         is_slow = self.event.name == "cancel" or (is_db and self.event.name == "job timeout")
         is_failing = is_db and self.event.name == "start failure"
         wait = f"sleep {SLOW_SEC}; " if is_slow else ""
+        if is_db and self.event.both:
+            wait = f"sleep {STOP_SEC}; "
         if self.kind == "oneshot":
             command = f"/bin/sh -c '{wait}{'false' if is_failing else 'true'}'"
             return [
@@ -190,6 +220,8 @@ class Cell:
             lines += ["Restart=on-failure", "RestartSec=200ms"]
         if self.event.is_unclean:
             lines.append(f"ExecStop=/bin/sh -c 'sleep {STOP_SEC}; exit 1'")
+        if self.event.both:
+            lines.append(f"ExecStop=/bin/sleep {STOP_SEC}")
         return lines
 
 
@@ -197,7 +229,7 @@ def cells(kinds: tuple[str, ...] = ("notify", "oneshot", "target")) -> Iterator[
     """Yield the cells of some types."""
     number = 0
     for rule in RULES:
-        for event in EVENTS:
+        for event in (*EVENTS, *(SEVERAL if rule.name in _RULES_OF_SEVERAL else ())):
             for kind in event.kinds:
                 number += 1
                 if kind in kinds:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from conformance.matrix import Cell, Rule
+from conformance.matrix import Cell
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,7 +22,7 @@ class Outcome:
     """``ROLE up``, ``down``, ``failed`` or ``reloaded``, in the order in which it happened."""
 
 
-def difference(rule: Rule, alone: Outcome, across: Outcome) -> str:
+def difference(cell: Cell, alone: Outcome, across: Outcome) -> str:
     """Say what differs; empty when nothing does. The order of what is not ordered is chance."""
     found = []
     if alone.status != across.status:
@@ -30,20 +30,20 @@ def difference(rule: Rule, alone: Outcome, across: Outcome) -> str:
     for role, state in alone.states.items():
         if across.states[role] != state:
             found.append(f"{role} {across.states[role]} instead of {state}")
-    if _histories(rule, alone) != _histories(rule, across):
+    if _histories(cell, alone) != _histories(cell, across):
         one, other = (", ".join(outcome.history) or "nothing" for outcome in (across, alone))
         found.append(f"{one} instead of {other}")
     return "; ".join(found)
 
 
-def _histories(rule: Rule, outcome: Outcome) -> list[list[str]]:
+def _histories(cell: Cell, outcome: Outcome) -> list[list[str]]:
     """Return what happened to each unit, to each pair that is ordered, and first to one that is caused.
 
     How often a start failed in a row does not count: one node has start limits, a cluster FailureLimit=.
     """
-    groups = [(role,) for role in outcome.states] + list(rule.ordered)
+    groups = [(role,) for role in outcome.states] + list(cell.ordered)
     found = [[line for line in outcome.history if line.split()[0] in group] for group in groups]
-    found += [[line for line in outcome.history if line.split()[0] in pair][:1] for pair in rule.caused]
+    found += [[line for line in outcome.history if line.split()[0] in pair][:1] for pair in cell.rule.caused]
     return [[line for line, _ in itertools.groupby(lines)] for lines in found]
 
 

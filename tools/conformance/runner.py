@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from conformance.matrix import EVENTS, ROLES, Cell
+from conformance.matrix import EVENTS, ROLES, SEVERAL, Cell
 from conformance.outcome import Outcome
 from harness.cluster import NODES, Cluster, at_once
 from synod.base.errors import TimedOutError
@@ -35,6 +35,9 @@ class World:
         self._begun: dict[Cell, float] = {}
         self._status: dict[Cell, int] = {}
 
+    def _node(self, cell: Cell, role: str) -> str:
+        return self._node_of[cell.place(role)]
+
     def do(self, tasks: dict[str, list[Task]], timeout: float = 300) -> dict[str, list[Any]]:
         """Let every node do its tasks, and return what came of them."""
 
@@ -47,7 +50,7 @@ class World:
     def install(self, cells: Sequence[Cell], *, is_cluster: bool) -> None:
         """Write all unit files on every node."""
         files = {
-            cell.unit(role): cell.text(role, self._node_of[role] if is_cluster else "")
+            cell.unit(role): cell.text(role, self._node(cell, role) if is_cluster else "")
             for cell in cells
             for role in cell.rule.roles
         }
@@ -62,14 +65,14 @@ class World:
         """Start units where they belong."""
         tasks: dict[str, list[Task]] = {node: [] for node in self.nodes}
         for cell, role in pairs:
-            tasks[self._node_of[role]].append(("apply", "start", cell.unit(role)))
+            tasks[self._node(cell, role)].append(("apply", "start", cell.unit(role)))
         self.do(tasks)
 
     def apply(self, cells: Sequence[Cell]) -> None:
         """Let the event of each cell happen."""
         asked: dict[str, list[Cell]] = {node: [] for node in self.nodes}
         for cell in cells:
-            asked[self._node_of[cell.acted_on[-1]]].append(cell)
+            asked[self._node(cell, cell.acted_on[-1])].append(cell)
         tasks = {
             node: [("apply", cell.event.verb, *map(cell.unit, cell.acted_on)) for cell in there]
             for node, there in asked.items()
@@ -82,8 +85,8 @@ class World:
         """Return the state of every unit where it belongs, and how many jobs there are."""
         tasks: dict[str, list[Task]] = {}
         for node in self.nodes:
-            here = [role for role in ROLES if self._node_of[role] == node]
-            names = [cell.unit(role) for cell in cells for role in cell.rule.roles if role in here]
+            pairs = ((cell, role) for cell in cells for role in cell.rule.roles)
+            names = [cell.unit(role) for cell, role in pairs if self._node(cell, role) == node]
             tasks[node] = [("states", names[at : at + BATCH]) for at in range(0, len(names), BATCH)]
         found = [pair for answers in self.do(tasks).values() for pair in answers]
         states = {unit: state for known, _ in found for unit, state in known.items()}
@@ -124,7 +127,7 @@ class World:
             (when, f"{role} {what}")
             for role, unit in units.items()
             for when, what, node in told.get(unit, ())
-            if node == self._node_of[role] and when >= self._begun[cell]
+            if node == self._node(cell, role) and when >= self._begun[cell]
         )
         return Outcome(
             status=self._status[cell],
@@ -153,10 +156,10 @@ def run_across(cluster: Cluster, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
 
 
 def _run(world: World, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
-    running = [cell for cell in cells if cell.event.role]
+    running = [cell for cell in cells if cell.event.needs_running_units]
     for place in range(len(ROLES)):
         world.start((cell, cell.rule.runs[place]) for cell in running if place < len(cell.rule.runs))
     world.settle(cells)
-    for event in EVENTS:
+    for event in (*EVENTS, *SEVERAL):
         world.apply([cell for cell in cells if cell.event == event])
     return world.outcomes(cells)

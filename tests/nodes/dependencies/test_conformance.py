@@ -48,6 +48,6 @@ def test_dependencies_mean_across_nodes_what_they_mean_on_one(cluster: Cluster) 
     differing = {
         cell.title: text
         for cell, across in run_across(cluster, chosen).items()
-        if (text := difference(cell.rule, RECORD[cell.title], across)) and not intended(cell)
+        if (text := difference(cell, RECORD[cell.title], across)) and not intended(cell)
     }
     assert not differing
