@@ -88,7 +88,7 @@ from synod.model.job_notes import JobNote, NoteJobs
 from synod.model.locks import ChangeLocks, LockRequest
 from synod.model.ocf import MarkCopies, ReportCopy, ReportInstance, SetOcfAttribute
 from synod.model.spec import UnitSpec
-from synod.model.timers import NextRun, ReportTimer
+from synod.model.timers import NextRun, NoteRun, ReportTimer
 
 A, B = NodeName("a"), NodeName("b")
 DB, WEB, X = UnitName("db.service"), UnitName("web.service"), UnitName("x.service")
@@ -161,8 +161,8 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True,
-                rules_out_node=True),
-        "9e0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2c2c2c3",
+                rules_out_node=True, succeeded_usec=7),
+        "9f0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2c2c2c307",
     ),
     (
         Observe(node=A, applied=7, observations=(
@@ -207,6 +207,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
     (ReportTimer(unit=DB, node=A, next_run=NextRun(service=DB, due_usec=7, revision=3), has_missed_run=True),
      "95ccbfaa64622e73657276696365a16193aa64622e736572766963650703c3"),
+    (NoteRun(unit=DB, node=A, at_usec=7, epoch=3), "95ccccaa64622e73657276696365a1610703"),
     (AnchorGrants(node=A, units=(DB,), removes_until=7), "94cccba16191aa64622e7365727669636507"),
     (StartProviders(unit=DB, node=A, revision=3), "94ccc0aa64622e73657276696365a16103"),
     (NoOp(), "911d"),
@@ -385,6 +386,11 @@ OLDER: list[tuple[Command, str]] = [
         "9b0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2",
     ),
     (
+        Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True,
+                rules_out_node=True),
+        "9e0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2c2c2c3",
+    ),
+    (
         Observe(node=A, observations=(Observation(unit=DB, active="active"),)),
         "930da1619192aa64622e73657276696365a6616374697665",
     ),
@@ -402,7 +408,7 @@ OLDER: list[tuple[Command, str]] = [
 
 RETIRED_TAGS: tuple[int, ...] = ()
 """The tags of removed commands. Old logs may contain them, so no other command may get them."""
-TAGS_ASSIGNED = 80
+TAGS_ASSIGNED = 81
 """The number of tags that were ever assigned. It never decreases."""
 
 
@@ -454,7 +460,7 @@ def test_a_spec_with_all_about_placement() -> None:
 def test_an_unknown_last_field_of_a_newer_release_is_malformed(command: Command, data: str) -> None:
     raw = bytearray.fromhex(data)
     assert raw[0] == 0x90 | len(fields(command)) + 1
-    raw[0] += 1
+    raw[:1] = bytes([raw[0] + 1]) if raw[0] < 0x9F else b"\xdc\x00\x10"  # a longer array has another header
     with pytest.raises(MalformedError, match=f"{type(command).__name__}: unknown field"):
         decode_command(bytes(raw) + b"\xc0")
 

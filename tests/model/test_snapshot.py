@@ -22,7 +22,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
-from synod.model.timers import NextRun, ReportTimer
+from synod.model.timers import NextRun, NoteRun, ReportTimer
 from tests.paths import GOLDEN
 
 NODES = [NodeName(name) for name in ("a", "b", "c")]
@@ -204,6 +204,7 @@ anything = st.one_of(
         commands.ReportUnnamed, node=nodes, unnamed=st.tuples(units), named=st.just(()) | st.tuples(units)
     ),
     builds(commands.SetMask, unit=units, is_masked=st.booleans(), may_stop=st.booleans()),
+    builds(NoteRun, unit=units, node=nodes, at_usec=st.integers(0, 9), epoch=st.integers(0, 9)),
     builds(AnchorGrants, node=nodes, units=st.tuples(units), removes_until=st.sampled_from((0, 9, 99))),
     builds(commands.StartProviders, unit=units, node=nodes, revision=st.just(0)),
     builds(

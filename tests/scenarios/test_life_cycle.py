@@ -170,18 +170,6 @@ def test_a_failure_counts_although_the_unit_has_to_leave_during_its_stop() -> No
     assert failures(world) == {kind: count + 1 for kind, count in before.items()}
 
 
-@pytest.mark.parametrize("ending", ["succeeds", "fails"])
-def test_a_drain_waits_for_a_job_and_does_not_repeat_it(ending: str) -> None:
-    world = cluster(spec("job", prefer="b:10"))
-    behave(world, "job", is_brief=True, start_usec=5 * SEC, failures=int(ending == "fails"))
-    world.run(3 * SEC)
-    world.systemctl("a", "start", u("job"))
-    world.run(2 * SEC)
-    synodctl(world, "a", Drain(node="b", is_drained=True))
-    world.run(20 * SEC)
-    assert [world[node].services.runs(u("job")) for node in "abc"] == [0, 1, 0]
-
-
 @pytest.mark.sweep(keep=16)
 @pytest.mark.parametrize("gap_usec", [0, 30 * MSEC])
 @pytest.mark.parametrize("order", [("db", "web"), ("web", "db")])

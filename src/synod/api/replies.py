@@ -515,6 +515,13 @@ class FailCountInfo(TypedDict):
     count: int
 
 
+class SuccessInfo(TypedDict):
+    """When a job has last succeeded, in microseconds since 1970."""
+
+    unit: str
+    at_usec: int
+
+
 class Measurements(TypedDict):
     """What synod-exporter(8) needs beside the status."""
 
@@ -526,6 +533,7 @@ class Measurements(TypedDict):
     commits: CommitLatency
     fencings: list[FencingCount]
     fail_counts: list[FailCountInfo]
+    successes: NotRequired[list[SuccessInfo]]
 
 
 class Metrics(MemberStatus, Measurements):

@@ -51,6 +51,7 @@ OWN_KEYS = (
     "KillMountUsers",
     "FailureRetry",
     "StayWithData",
+    "RepeatJob",
 )
 """The keys that show that a file is meant for Synod, because no unit of systemd has them.
 

@@ -25,7 +25,7 @@ from synod.model.inhibitors import InhibitorCommand
 from synod.model.job_notes import NoteJobs
 from synod.model.ocf import OcfCommand
 from synod.model.spec import UnitSpec
-from synod.model.timers import ReportTimer
+from synod.model.timers import NoteRun, ReportTimer
 
 COMMAND_BYTES_MAX: Final = 1 << 20
 """The maximum size of an encoded command: enough for a few thousand units, but a limit for a faulty peer."""
@@ -463,6 +463,8 @@ class Release:
     """Whether a stop job of unknown origin has ended the unit. It may have been an administrator's."""
     rules_out_node: bool = field(default=False, metadata={SINCE: 2})
     """Whether the failure counts as if the unit had reached FailureLimit= on the node."""
+    succeeded_usec: int = field(default=0, metadata={SINCE: 3})
+    """When a job has succeeded, in microseconds since 1970; otherwise 0."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -1061,6 +1063,7 @@ Command = (
     | SetProperty
     | GiveUpWaiting
     | ReportTimer
+    | NoteRun
     | AnchorGrants
     | StartProviders
     | NoOp

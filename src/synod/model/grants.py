@@ -34,15 +34,17 @@ from synod.model.commands import (
     StopReason,
 )
 from synod.model.obstacles import AVAILABLE
-from synod.model.rows import Grant, NodeRow, Row, may_run
+from synod.model.rows import Failure, Grant, NodeRow, Row, may_run
 from synod.model.shared_storage import may_write_late
 from synod.model.spec_index import Edges, SpecIndex
+from synod.model.timers import NoteRun
 from synod.model.transaction import PROVIDERS_LEVEL, Transaction
 from synod.model.unit_recovery import went_with
 from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 REQUEST_LEVEL: Final = 2
 """The feature level from which ``Grant.requested`` is kept."""
+UNKNOWN_OUTCOME: Final = "its node went down while it ran, so its outcome is unknown"
 
 
 def record_move(rows: Mapping[UnitName, Row], command: MoveUnit, index: int) -> tuple[UnitName, ...]:
@@ -115,6 +117,17 @@ def anchor(rows: Mapping[UnitName, Row], command: AnchorGrants, index: int) -> t
     return tuple(units)
 
 
+def note_run(row: Row | None, command: NoteRun, index: int) -> str:
+    """Record the run of a timer or a job. Return the reason for a refusal, or ""."""
+    grant = row.grant_on(command.node) if row is not None else None
+    if row is None or (command.epoch and (grant is None or grant.epoch != command.epoch)):
+        return f"'{command.node}' does not hold epoch {command.epoch} of '{command.unit}'"
+    row.last_run_usec = max(row.last_run_usec, command.at_usec)
+    if grant is not None and command.epoch:
+        row.grants[grant.instance] = replace(grant, begun=index)
+    return ""
+
+
 def note_start_request(row: Row, index: int) -> None:
     """Tell the holders of a unit that is not up about the start request at ``index``.
 
@@ -157,6 +170,7 @@ def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
     disk_rules.note_released(row, node.name)
     row.observed[node.name] = "failed" if command.ending is StopReason.FAILED else "inactive"
     row.has_been_up = row.has_been_up or command.was_up
+    row.succeeded_usec = max(row.succeeded_usec, command.succeeded_usec)
     if command.ending is StopReason.STOPPED:
         went_with(row, grant, node)
         if not command.is_unclean and _was_heard(node, row):
@@ -196,6 +210,14 @@ def void(
         grant = row.grant_on(node)
         if grant is not None:
             row.lose(grant, StopReason.FAILED, "the node went down")
+            if grant.has_job_begun and row.desired is Desired.STARTED:
+                row.failure = Failure(
+                    node=node,
+                    ending=StopReason.FAILED,
+                    reason=UNKNOWN_OUTCOME,
+                    is_failed_oneshot=True,
+                    is_batch=True,
+                )
             units.append(unit)
         if lost_at is None:
             disk_rules.note_released(row, node)

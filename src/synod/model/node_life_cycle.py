@@ -6,8 +6,11 @@ state.py has the invariants. It has already refused most commands that name an u
 
 from synod.base.ids import NodeName, UnitName, state_word
 from synod.model import adoption, failback, members
+from synod.model.alarms import apply_alarm_command
 from synod.model.attributes import COPY_PREFIX, CURRENT, STALE
 from synod.model.commands import (
+    Alarm,
+    AlarmKind,
     Change,
     DrainNode,
     Fenced,
@@ -19,9 +22,10 @@ from synod.model.commands import (
     RemoveNode,
     SetAttribute,
     SetNode,
+    StopReason,
 )
 from synod.model.desired_states import start_providers
-from synod.model.grants import void
+from synod.model.grants import UNKNOWN_OUTCOME, void
 from synod.model.node_events import NodeEvent
 from synod.model.ocf_rules import attribute_change
 from synod.model.proofs import Reach
@@ -246,9 +250,26 @@ def _void(
     lost_at: int | None = None,
     among: dict[UnitName, Row] | None = None,
 ) -> list[UnitName]:
-    units = void(state.rows if among is None else among, node, state.specs, lost_at=lost_at)
+    ended = state.rows if among is None else among
+    jobs = [row for row in ended.values() if (grant := row.grant_on(node)) and grant.has_job_begun]
+    units = void(ended, node, state.specs, lost_at=lost_at)
     rows = [state.rows[unit] for unit in units]
+    for row in jobs:
+        units += _lose_job(state, row, node, index)
     return units + [name for row in rows for name in start_providers(state, row, Occasion.LOSS, index)]
+
+
+def _lose_job(state: StateTables, row: Row, node: NodeName, index: int) -> list[UnitName]:
+    """Treat a job whose outcome is unknown as failed. The alarm outlasts its next run."""
+    if row.failure is None:
+        return []
+    text = f"'{row.unit}' is not repeated on another node: {UNKNOWN_OUTCOME}. Check its work."
+    alarm = Alarm(node=node, unit=row.unit, text=text, kind=AlarmKind.EVENT, at_usec=row.last_run_usec)
+    state.alarms = apply_alarm_command(state.alarms, alarm, index)
+    transaction = state.transaction(index)
+    transaction.ended(row, StopReason.FAILED, has_run=True, is_unclean=False)
+    transaction.settle()
+    return list(transaction.touched)
 
 
 def follow_members(state: StateTables) -> None:

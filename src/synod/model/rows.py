@@ -85,6 +85,13 @@ class Grant:
     """Log index of the last start request that found this instance not up; 0 if there was none."""
     anchor: int = field(default=0, metadata={SINCE: 3})
     """Log index of the entry that has freed the grant from the lease, or 0 (docs/safety.md, 3.22)."""
+    begun: int = field(default=0, metadata={SINCE: 3})
+    """Log index of the last entry after which a job may have begun under this grant, or 0."""
+
+    @property
+    def has_job_begun(self) -> bool:
+        """Whether the job that the last start request has asked for may have done a part of its work."""
+        return self.begun > self.requested
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,6 +225,10 @@ class Row:
     """For a service: where it has kept data on each node on which it has run (data.py)."""
     file_systems: tuple[tuple[UnitName, str], ...] = field(default=(), metadata={SINCE: 3})
     """The unit, if it is a mount, and the mounts among its parts, each with the UUID of its file system."""
+    last_run_usec: int = field(default=0, metadata={SINCE: 3})
+    """When a timer has last elapsed, or a job has last begun, in microseconds since 1970; 0 if unknown."""
+    succeeded_usec: int = field(default=0, metadata={SINCE: 3})
+    """When a job has last succeeded, likewise."""
 
     def copy(self) -> "Row":
         """Return a copy that shares no mutable part with this row."""

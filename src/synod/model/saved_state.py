@@ -44,6 +44,8 @@ class SavedExclusiveRun:
     """In a cluster of two machines, the grant whose release was proposed."""
     anchored_epoch: Epoch = _NO_EPOCH
     """The grant under which the unit may run without the lease (docs/safety.md, 3.22)."""
+    job_begun: int = 0
+    """The ``Grant.begun`` after which a job was seen at work."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

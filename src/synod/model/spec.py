@@ -195,6 +195,8 @@ class UnitSpec:
     """How long a node must have been the better one before a floating unit fails back to it."""
     stays_with_data: bool = key("StayWithData", Syntax.BOOLEAN, Trait.PLACING, default=True, since=3)
     """Whether data on a node's own disk binds the unit to that node; see data.py."""
+    repeats_job: bool = key("RepeatJob", Syntax.BOOLEAN, Trait.PLACING, default=False, since=3)
+    """Whether a job runs again if it was interrupted, or its outcome is unknown."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):

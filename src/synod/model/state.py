@@ -90,7 +90,7 @@ from synod.model.failures import reset_failed
 from synod.model.files.aliases import ReportNames
 from synod.model.files.pushes import PushCommand, RecordPush, Subscribe, apply_push
 from synod.model.files.store import ReportFiles, SetFiles
-from synod.model.grants import anchor, observe, record_move, take_or_end
+from synod.model.grants import anchor, note_run, observe, record_move, take_or_end
 from synod.model.inhibitors import InhibitorCommand
 from synod.model.instances import Instances
 from synod.model.job_notes import REFUSAL_LENGTH_MAX, NoteJobs
@@ -101,7 +101,7 @@ from synod.model.rows import RESUME_CONFIRMED_LEVEL, Row, barred
 from synod.model.sites.attributes import spread_attributes, with_nodes
 from synod.model.state_tables import StateTables
 from synod.model.tickets import apply_set_ticket, apply_shared_ticket, holders
-from synod.model.timers import ReportTimer
+from synod.model.timers import NoteRun, ReportTimer
 from synod.model.transaction import PROVIDERS_LEVEL, is_meant_to_run
 from synod.model.unit_recovery import FAILBACK_LEVEL, count_failures, forget, give_up_waiting, pause, retry
 from synod.model.unit_state import is_address
@@ -121,6 +121,7 @@ _NoInputOfPlans = (
     | RecordRequest
     | ReportUnnamed
     | AnchorGrants
+    | NoteRun
 )
 
 
@@ -288,6 +289,8 @@ class ClusterState(StateTables):
                 return desired_states.interrupt(self, command, index)
             case StartProviders():
                 return desired_states.end_wait(self, command, index)
+            case NoteRun():
+                return _unit_change(command.unit, note_run(self.rows.get(command.unit), command, index))
             case ReportTimer():
                 return desired_states.report_timer(self, command, index)
 

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The next run of a timer in the log, from which a node can tell that a run was missed.
+"""The runs of timers and jobs in the log, so that each is made once (docs/safety.md, 6.8).
 
-engine/units/timers.py reports it, and decides that a run was missed.
+A *job* is an exclusive service with Type=oneshot and without RemainAfterExit=. engine/units/job_runs.py
+reports its runs. engine/units/timers.py reports those of a timer, and decides that a run was missed.
 """
 
 from dataclasses import dataclass
@@ -34,3 +35,18 @@ class ReportTimer:
     next_run: NextRun
     has_missed_run: bool = False
     """Whether to start the service now, for an earlier run that was never requested."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoteRun:
+    """Records that a timer has elapsed, or that a job is about to begin."""
+
+    TAG = 204
+    LEVEL = 3
+
+    unit: UnitName
+    node: NodeName
+    at_usec: int
+    """In microseconds since 1970."""
+    epoch: int = 0
+    """The grant under which a job begins, unless it may be repeated."""

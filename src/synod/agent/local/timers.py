@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Executes ReadTimer. Source: org.freedesktop.systemd1(5), "Timer Unit Objects"."""
+"""Executes ReadTimer and StampTimer. Source: org.freedesktop.systemd1(5), "Timer Unit Objects"."""
 
+import logging
+import os
 import time
+from pathlib import Path
 from typing import Final
 
 from synod.base.errors import SynodError
@@ -11,6 +14,21 @@ from synod.host.systemd.manager import Manager
 from synod.model.unit_state import DOWN_STATES, gate_of
 
 _INFINITY: Final = (1 << 64) - 1
+_STAMPS: Final = Path("/var/lib/systemd/timers")
+
+_logger = logging.getLogger(__name__)
+
+
+def stamp_timer(unit: UnitName, at_usec: int) -> None:
+    """Advance a timer's time stamp. Without one, PID 1 makes up for no run. It ignores one in the future."""
+    path, at_nsec = _STAMPS / f"stamp-{unit}", min(at_usec * 1000, time.time_ns())
+    try:
+        if path.stat().st_mtime_ns < at_nsec:
+            os.utime(path, ns=(at_nsec, at_nsec))
+    except FileNotFoundError:
+        pass
+    except OSError as error:
+        _logger.warning("'%s' may repeat its last run: cannot change %s: %s", unit, path, error.strerror)
 
 
 async def read_timer(manager: Manager, unit: UnitName) -> TimerRead:
@@ -43,6 +61,7 @@ async def _read(manager: Manager, unit: UnitName) -> TimerRead:
         is_elapsing=found["SubState"] == "running" or 0 < due_usec <= now_usec,
         has_elapsed=has_elapsed,
         gate_failure=elapsed_at if has_failed else 0,
+        last_usec=found["LastTriggerUSec"] if has_elapsed and found["Persistent"] else 0,
     )
 
 

@@ -7,6 +7,7 @@ from typing import Protocol, assert_never
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.jobs import JobRunner
+from synod.agent.local.timers import stamp_timer
 from synod.agent.member.gossip import GossipService
 from synod.agent.member.log_backend import Log
 from synod.agent.member.streams import Streams
@@ -115,6 +116,8 @@ class Executor:
                 self._watch_data(effect)
             case effects.RefreshUnit():
                 self._jobs.refresh(effect)
+            case effects.StampTimer(unit=unit, at_usec=at_usec):
+                stamp_timer(unit, at_usec)
             case effects.ReadTimer(unit=unit):
                 self._jobs.read_timer(unit)
             case effects.OrderDisks():

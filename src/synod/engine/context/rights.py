@@ -31,7 +31,7 @@ from synod.model.files.store import ReportFiles, SetFiles
 from synod.model.inhibitors import ExpireDelay, InhibitorCommand
 from synod.model.job_notes import NoteJobs
 from synod.model.ocf import OcfCommand
-from synod.model.timers import ReportTimer
+from synod.model.timers import NoteRun, ReportTimer
 
 
 class Right(Enum):
@@ -79,6 +79,7 @@ def required(command: Command, sender: NodeName) -> Right:  # noqa: C901 (a tabl
             | ReportData()
             | NoteJobs()
             | ReportTimer()
+            | NoteRun()
             | AnchorGrants()
             | commands.Observe()
             | commands.ClearAlarm()

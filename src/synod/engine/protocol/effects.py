@@ -174,6 +174,15 @@ class FollowStop:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StampTimer:
+    """Advance the time stamp from which PID 1 learns the last run of a timer with Persistent=yes."""
+
+    unit: UnitName
+    at_usec: int
+    """In microseconds since 1970."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReadTimer:
     """Read when a timer elapses next; TimerRead follows."""
 
@@ -485,6 +494,7 @@ Effect = (
     | SendToSite
     | ReadTimeout
     | ReadTimer
+    | StampTimer
     | FollowStop
     | OrderDisks
 )

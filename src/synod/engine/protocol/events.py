@@ -486,6 +486,8 @@ class TimerRead:
     """Whether the timer has elapsed since it was started."""
     gate_failure: int = 0
     """Identifies the timer's last run if that has failed at the gate, and no start has followed; else 0."""
+    last_usec: int = 0
+    """When a timer with Persistent=yes has last elapsed here; otherwise 0."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -29,6 +29,11 @@ def describe_measurements(node: Node, now: Usec) -> Measurements:
             for name in sorted(node.state.nodes)
             for proof in Proof
         ],
+        "successes": [
+            {"unit": unit, "at_usec": row.succeeded_usec}
+            for unit, row in node.state.rows.items()
+            if row.succeeded_usec
+        ],
         "fail_counts": [
             {"unit": unit, "node": name, "count": fail_count.count}
             for unit, row in node.state.rows.items()

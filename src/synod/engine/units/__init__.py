@@ -16,7 +16,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 - health: turns a failed health check into a failure of its unit.
 - node_checks: the results of NodeCheck=.
 - outages, job_notes: whether a unit is down past its time to start; slow and refused jobs.
-- timers: makes up for the missed run of a timer.
+- timers, job_runs: make up for the missed run of a timer; keep a job from running twice.
 - data: has services watched for data on this node's own disk, and reports it.
 - disks, reservations: the devices of mounts and their I/O checks; the orders for the disks below them.
 - reset: resets failed units in PID 1 for ``synodctl reset-failed``.

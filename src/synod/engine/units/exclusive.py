@@ -36,6 +36,7 @@ from synod.engine.units import endings
 from synod.engine.units.fail_counts import FailCounts
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.instance import Instance, RunState
+from synod.engine.units.job_runs import JobRuns
 from synod.engine.units.life_cycle import Goal, LifeCycle
 from synod.engine.units.per_node import NodePermit
 from synod.engine.units.retries import Retries
@@ -82,6 +83,7 @@ class GrantPermit:
         self._proposals = proposals
         self._rogues = rogues
         self._start_locks = StartLocks(view, proposals)
+        self._job_runs = JobRuns(view, proposals)
         self._saved = saved
         self._fail_counts = fail_counts
         self._retries = retries
@@ -143,6 +145,8 @@ class GrantPermit:
         view, unit, seen = self._view, instance.unit, self._view.observed(instance.unit)
         self._release_start_lock(unit, grant, seen)
         instance.note_job(seen, is_open=unit in view.open_gates)
+        instance.note_work(max(instance.job_begun, self._last_saved(unit).job_begun))
+        self._job_runs.follow(instance, grant)
         if self._serve_request(instance, grant, seen):
             return
         is_unjudged = seen.is_gone and instance.state is RunState.RUNNING
@@ -150,7 +154,11 @@ class GrantPermit:
             instance.attempt.note_gate_closed()  # PID 1 checks the lease file before the gate is set again
         if not self._life.advance(instance, self, self._goal(instance, grant, seen)):
             return
-        if problem := self._why_unusable(unit):
+        if (end := self._job_runs.cut_short(instance, grant)) is not None:
+            self._gates.close(unit)
+            if not view.may_be_stopped(unit):
+                self._release(instance, end)
+        elif problem := self._why_unusable(unit):
             self._give_back(instance, problem)
         elif self._start_check.may_start(unit) and self._start_locks.try_acquire(unit, grant):
             self._start(instance, grant)
@@ -285,6 +293,9 @@ class GrantPermit:
 
     def _set_gate(self, instance: Instance, grant: Grant, *, is_open: bool) -> None:
         self._retries.begin(instance.unit)
+        is_open = is_open and (
+            instance.unit in self._view.open_gates or self._job_runs.admit(instance.unit, grant)
+        )
         self._gates.set(
             instance.unit, grant, is_open=is_open, may_be_released=self._may_be_released(instance)
         )
@@ -313,7 +324,10 @@ class GrantPermit:
         self._save(unit)
         self._gates.close(unit)
         is_final = instance.exit_report is not None and view.row(unit).ends_when_failed
-        if instance.fault is not None and self._is_stop_requested(unit):
+        grant = view.grant(unit)
+        if grant and instance.exit_report is None and (job := self._job_runs.cut_short(instance, grant)):
+            self._release(instance, end if instance.fault else job)
+        elif instance.fault is not None and self._is_stop_requested(unit):
             self._give_back(instance, "it was stopped")
         elif is_final and end.ending is StopReason.FAILED and view.observed(hold_of(unit)).is_up:
             self._life.stop_now(instance)  # OnUnitFailure=stop: the hold has the dependents stopped
@@ -341,7 +355,7 @@ class GrantPermit:
                 instance.release_unknown()
                 view.outbox.enqueue([unit])
 
-        self._proposals.put(end, settled)
+        self._proposals.put(self._job_runs.with_time(end), settled)
 
     def _stays_granted(self, instance: Instance, end: Release) -> bool:
         """Whether to put off a release that might not be committed. If it is time, begin a new attempt."""
@@ -398,6 +412,7 @@ class GrantPermit:
             served_request=max(instance.served_request, last.served_request) if instance else 0,
             released_epoch=epoch if is_released else EPOCH_NONE,
             anchored_epoch=last.anchored_epoch,
+            job_begun=instance.job_begun if instance else 0,
         )
         self._saved.save(unit, record)
 

@@ -296,6 +296,8 @@ class Instance:
     """PID 1 was asked to load the unit ahead of its start."""
     served_request: int = 0
     """The last ``Grant.requested`` for which the unit was started, or was running already."""
+    job_begun: int = 0
+    """See ``SavedExclusiveRun``."""
     defers_revocation: bool = False
     """A start job began under a revoked grant, so that a failed stop is repeated after it."""
     may_be_released: bool = False
@@ -410,6 +412,10 @@ class Instance:
             self.is_start_admitted = seen.job == "start" and (self.is_start_admitted or is_open)
         if not (self.has_job or seen.job == "start" or seen.is_unclear):
             self.defers_revocation = False
+
+    def note_work(self, begun: int) -> None:
+        """Set ``job_begun``."""
+        self.job_begun = begun
 
     def note_prepared(self) -> None:
         """Record that PID 1 was asked to load the unit."""

@@ -24,7 +24,7 @@ from synod.engine.protocol.effects import ReadTimer
 from synod.engine.protocol.events import TimerRead
 from synod.model.rows import Row
 from synod.model.state import Change
-from synod.model.timers import NextRun, ReportTimer
+from synod.model.timers import NextRun, NoteRun, ReportTimer
 from synod.model.transaction import is_meant_to_run, is_reached_by_stop
 
 RECHECK_USEC: Final = Usec(5 * USEC_PER_SEC)
@@ -86,6 +86,12 @@ class MissedRuns:
         applied, service = self._finish(unit), view.row(UnitName(read.service))
         if not self._runs_here(unit):
             return
+        if (
+            read.last_usec > view.row(unit).last_run_usec
+            and view.grant(unit)
+            and view.state.level >= NoteRun.LEVEL
+        ):
+            self._proposals.ensure((self, unit), NoteRun(unit=unit, node=view.me, at_usec=read.last_usec))
         if read.service:
             self._timers_of.setdefault(service.unit, {})[unit] = None
             if service.is_per_node:

@@ -148,6 +148,8 @@ def _unit_events(
     new = _active(state, unit, node)
     if new in UP_STATES and old not in UP_STATES:
         yield event(EventKind.UNIT_STARTED, f"has started on {node}")
+    elif isinstance(command, Release) and command.succeeded_usec:
+        yield event(EventKind.UNIT_STOPPED, f"has succeeded on {node}", "succeeded")
     elif old in _RUNNING and not new:
         yield event(EventKind.UNIT_STOPPED, f"has ended with {node}", "fenced")
     elif old in _RUNNING and new not in _RUNNING and new != UNHEARD:

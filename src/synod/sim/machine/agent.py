@@ -117,6 +117,7 @@ class Machine(Protocol):
     """Powers off the target of a working fence device. It boots again unless the action is "off"."""
     has_power: Callable[[NodeName], bool]
     read_timer: Callable[[UnitName], events.TimerRead]
+    stamps: dict[UnitName, int]
     fence_usec: int
     fence_timeout_usec: int
     fence_delays: dict[NodeName, int]
@@ -436,6 +437,8 @@ class Agent:
                 self.bus.watch_data(effect)
             case effects.RefreshUnit():
                 self.bus.refresh(effect)
+            case effects.StampTimer(unit=unit, at_usec=at_usec):
+                machine.stamps[unit] = at_usec
             case effects.ReadTimer(unit=unit):
                 self.bus.hear(machine.read_timer(unit))
             case effects.OrderDisks():

@@ -168,6 +168,7 @@ class Machine:
             unit=unit, service=unit.removesuffix("timer") + "service"
         )
         """By default a timer never elapses."""
+        self.stamps: dict[UnitName, int] = {}
         self.hardware_read = events.HardwareRead(timeout_usec=Usec(0))
         self.paused_until = 0
         """For a virtual machine: the end of its last pause."""

@@ -60,7 +60,9 @@ class ServiceManager:
         known = self._units.get(unit)
         if known is None:
             load = "loaded" if self._files.get(unit) is not None else "not-found"
-            return LocalUnit(unit=unit, load=load)
+            return LocalUnit(
+                unit=unit, load=load, is_batch=unit in self._behaviours and self._behaviours[unit].is_brief
+            )
         shown = known.show(self.job_of(unit))
         if known.behaviour.is_end_late and not shown.is_down:
             shown = replace(shown, is_releasable=True, is_released=not self.resources.is_held(unit))

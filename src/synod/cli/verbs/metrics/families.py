@@ -45,6 +45,7 @@ HELP: Final = {
     "unit_desired_started": "Whether the desired state of a unit is started.",
     "unit_state": "The state of an instance of a unit that is not inactive.",
     "unit_failures": "The fail count of a unit on a node.",
+    "unit_last_success_timestamp_seconds": "When a job has last succeeded on any node.",
     "ticket_state": "The state of a ticket in this cluster.",
     "ticket_holder": "The site that holds a shared ticket.",
     "site_reachable": "Whether this cluster reaches a site.",
@@ -134,6 +135,8 @@ def _of_cluster(reply: Metrics) -> Iterator[Sample]:
             yield "unit_state", {"node": instance["node"], "state": instance["state"], **unit}, 1
     for failed in reply["fail_counts"]:
         yield "unit_failures", {"unit": failed["unit"], "node": failed["node"]}, failed["count"]
+    for job in reply.get("successes", ()):
+        yield "unit_last_success_timestamp_seconds", {"unit": job["unit"]}, job["at_usec"] / USEC_PER_SEC
     for ticket in reply["tickets"]:
         yield "ticket_state", {"ticket": ticket["ticket"], "state": ticket["state"]}, 1
         if is_shared(ticket) and ticket["current"] and ticket["holder"]:

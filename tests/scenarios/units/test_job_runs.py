@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A job runs at most once for each trigger."""
+
+import pytest
+
+from simtest.world import CheckedWorld
+from synod.engine.protocol.events import TimerRead
+from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
+from synod.engine.status.measurements import describe_measurements
+from tests.scenarios.helpers import SEC, behave, cluster, node_of, on, spec, synodctl, systemctl, u, where
+
+EVENTS = {
+    "power loss": lambda world: world["b"].power_cut(),
+    "reboot": lambda world: world["b"].shut_down(is_reboot=True),
+    "cut off until it has finished": lambda world: [world.network.cut("b", peer) for peer in "ac"],
+    "stop of its provider": lambda world: (
+        synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True)),
+        synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)),
+    ),
+}
+
+
+def at_work(*, failures: int = 0, **keys: object) -> CheckedWorld:
+    job = spec("job", prefer="b:10", requires="db", after="db", on_failure="mail", **keys)
+    world = cluster(job, on("db", "a"), on("mail", "a"))
+    behave(world, "job", is_brief=True, start_usec=4 * SEC, failures=failures)
+    for machine in world.machines.values():
+        machine.reload(machine.specs)
+    world.run(3 * SEC)
+    synodctl(world, "a", StartUnits(unit=u("job"), is_waiting=False))
+    world.run(2 * SEC)
+    return world
+
+
+def count_runs(world: CheckedWorld) -> list[str]:
+    """Return a list of the nodes on which the job begins from now on, also after a boot."""
+    begun = []
+    for machine in world.machines.values():
+
+        def moved(unit, old, new, inner=machine.moved, name=machine.name):
+            begun.extend([name] if (unit, new) == (u("job"), "activating") else [])
+            inner(unit, old, new)
+
+        machine.moved = moved
+    return begun
+
+
+@pytest.mark.sweep(keep=8)
+@pytest.mark.parametrize("repeats_job", [False, True])
+@pytest.mark.parametrize("event", EVENTS)
+def test_an_interrupted_job_is_repeated_only_on_request(event: str, repeats_job: bool) -> None:
+    world = at_work(repeats_job=repeats_job)
+    begun = count_runs(world)
+    EVENTS[event](world)
+    world.run(30 * SEC)
+    problems = " ".join(problem.text for problem in world.problems("a"))
+    assert (len(begun), "job.service" in problems, where(world, "mail")) == (
+        (1, False, "") if repeats_job else (0, True, "a")
+    )
+    assert systemctl(world, "a", "start", "job").status == 0
+    assert len(begun) == 1 + repeats_job
+
+
+def test_the_alarm_about_an_unknown_outcome_outlasts_the_next_run() -> None:
+    world = at_work()
+    world["b"].power_cut()
+    world.run(30 * SEC)
+    assert systemctl(world, "a", "start", "job").status == 0
+    assert any("outcome is unknown" in problem.text for problem in world.problems("a"))
+
+
+@pytest.mark.parametrize("failures", [0, 1])
+def test_a_drain_waits_for_a_job_and_does_not_repeat_it(failures: int) -> None:
+    world = at_work(failures=failures)
+    begun = count_runs(world)
+    synodctl(world, "a", Drain(node="b", is_drained=True))
+    world.run(20 * SEC)
+    successes = describe_measurements(node_of(world, "c"), world.clock.now)["successes"]
+    assert (begun, [one["unit"] for one in successes]) == ([], [] if failures else [u("job")])
+
+
+def test_a_timer_takes_its_last_run_to_its_next_node() -> None:
+    world = cluster(spec("job.timer", prefer="b:10"))
+    world["b"].read_timer = lambda unit: TimerRead(unit=unit, service="plain.service", last_usec=12345)
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "job.timer")
+    world.run(SEC)
+    world["b"].power_cut()
+    world.run(30 * SEC)
+    assert world[where(world, "job.timer")].stamps == {u("job.timer"): 12345}
