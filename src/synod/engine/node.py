@@ -469,12 +469,12 @@ class Node:
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
                 components.mirrors.reconcile(provider)
         around = components.budget.admit(affected, self._is_urgent_dependent, are_changed=False)
-        # Detect a user's stop of a waiting unit before the controller can start that unit.
+        # Detect a user's stop of a waiting unit before the life cycle can start that unit.
         components.pending_starts.reconcile(around)
         if self.view.is_current:
             components.stop_requests.resume(around)
             for unit in around:
-                # Check for an exit before the controller can release the grant under which the unit ran.
+                # Check for an exit before the life cycle can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
             components.data.reconcile(around)
             components.disks.reconcile(around, is_quorate=self.log_core.quorate)
@@ -488,7 +488,7 @@ class Node:
                 components.stop_failures.reconcile(unit)
                 components.reporter.recheck(unit)
                 components.job_notes.reconcile(unit)
-                # Only after the controller has had its turn is it known that a unit stays down.
+                # Only after the life cycle has had its turn is it known that a unit stays down.
                 if components.per_node.is_handled(unit):
                     components.reporter.observations.stays_down(unit)
         elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
@@ -504,7 +504,7 @@ class Node:
         if view.must_stop_for_lease(unit) or self._components.start_requests.waiters.is_awaited(unit):
             return True
         if view.jobs.is_own_stop(unit):
-            return True  # its controller saves the cause of the stop, which the next agent needs
+            return True  # its permit saves the cause of the stop, which the next agent needs
         if self._was_complete:
             return False
         # The peers take this node's first announcement as the truth about all of its units.

@@ -81,7 +81,7 @@ class Publisher:
         return unit in self._reconciled or not (unit in self._view.specs or unit in self._view.errors)
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
-        """Whether the controller has requested a stop, or will do so as soon as its start job ends."""
+        """Whether the life cycle has requested a stop, or will do so as soon as its start job ends."""
         view, grant = self._view, self._view.grant(unit)
         is_unwanted = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
         return view.jobs.is_being_stopped(unit) or (is_unwanted and view.jobs.is_being_started(unit))

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The end of a stop for an expiring lease: kills what is left, so that no reset is needed.
 
-The controllers stop exclusive units in order from the stop age on. A unit that has not stopped at the *kill
+The life cycle stops exclusive units in order from the stop age on. A unit that has not stopped at the *kill
 age* is *overdue*: its barrier no longer waits for other nodes, and the host kills its processes unless that
 would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7). freezing.py may
 spare it that, for the first half of the time that is left until the reset.
@@ -14,7 +14,7 @@ Invariants:
 1. The watchdog stays armed if a unit has ended without the success of such a command, although the unit's
    control group is empty. The unit may have left a role, an address or a volume behind.
 2. An overdue unit must stop even if the lease is renewed meanwhile. Its end is therefore never taken for a
-   failure, and the controller starts it again.
+   failure, and the life cycle starts it again.
 """
 
 from collections.abc import Callable, Iterable
@@ -152,7 +152,7 @@ class ForcedStops:
         return view.must_stop_exclusive and any(map(view.jobs.is_being_stopped, others))
 
     def _end_addresses(self) -> None:
-        """Kill the addresses that get no stop job, and let the controller stop the others."""
+        """Kill the addresses that get no stop job, and let the life cycle stop the others."""
         view = self._view
         self._end_addresses_by = None
         addresses = [unit for unit in self._stopping if is_address(unit)]

@@ -178,7 +178,7 @@ class StopFailures:
         """Escalate for a unit that is down, unless PID 1 is stopping its parts within their own timeouts."""
         left = [part.unit for part in seen.parts if not part.is_still]
         if left:
-            self._view.outbox.enqueue([seen.unit])  # the controller repeats a failed stop of a part
+            self._view.outbox.enqueue([seen.unit])  # the life cycle repeats a failed stop of a part
         if not seen.has_busy_part:
             problem = f"its part {left[0]} remains" if left else "processes remain in its control group"
             problem += self.busy_mounts.describe(left[0]) if left else ""

@@ -51,7 +51,7 @@ RESET_USEC: Final = Usec(USEC_PER_SEC)
 
 
 class ExclusiveUnits(Protocol):
-    """The controller of this node's exclusive units."""
+    """The permit of this node's exclusive units."""
 
     def granted(self) -> Iterator[UnitName]:
         """Yield the units whose gates may have to open at any moment."""

@@ -103,10 +103,10 @@ class Cancellations:
                 self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:
-        """Let the controller start the unit again after a dropped job.
+        """Let the life cycle start the unit again after a dropped job.
 
         A start that never began is observed as a skipped start. The run is then reset, so that the
-        controller does not take it for an exit.
+        life cycle does not take it for an exit.
         """
         if self._dropped.pop(unit, None) is None:
             return

@@ -257,8 +257,8 @@ class StartRequests:
     def _is_obsolete(self, request: GateRequest) -> bool:
         """Whether the gate's start job is gone or will be skipped.
 
-        If the controller has closed the gate after starting the unit itself, PID 1 skips that start, and the
-        controller repeats it later.
+        If the life cycle has closed the gate after starting the unit itself, PID 1 skips that start, and the
+        life cycle repeats it later.
         """
         unit = request.unit
         return request.job in NO_START or (

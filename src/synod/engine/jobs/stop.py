@@ -160,7 +160,7 @@ class StopRequests:
             self._per_node.note_stop(unit, is_by_hand=False)
 
     def resume(self, units: Iterable[UnitName]) -> None:
-        """Take up the stops from before this agent's start, before a controller takes them for requests."""
+        """Take up the stops from before this agent's start, before a permit takes them for requests."""
         view = self._view
         for unit in units if view.are_units_read else ():
             if unit in self._resumed:
@@ -224,7 +224,7 @@ class StopRequests:
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Record that a job was replaced or has timed out (``is_late``).
 
-        After a timeout, trigger OnFailure= as PID 1 does. If the job was the controller's own start and
+        After a timeout, trigger OnFailure= as PID 1 does. If the job was the agent's own start and
         leaves no process, the release of the grant reports the failure instead.
         """
         self._pending_starts.job_dropped(unit)

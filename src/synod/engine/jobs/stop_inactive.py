@@ -73,7 +73,7 @@ class PendingStarts:
                 self._forget_if_touched(unit)
 
     def reconcile(self, units: Iterable[UnitName]) -> None:
-        """Detect stops before the controller starts these units, and start or stop their targets."""
+        """Detect stops before the life cycle starts these units, and start or stop their targets."""
         for unit in units if self._view.are_units_read else ():
             if unit not in self._suspected and not self._can_skip(unit):
                 self._reconcile_unit(unit)

@@ -11,7 +11,7 @@ Invariants:
    expires, the leases must also be below the stop age, and the watchdog must run and have the deadline.
 2. A deadline is cleared only when its unit is down and cannot start, or needs no expiring ticket.
    Neither the state of the node, a fence device nor a pause suspends it.
-3. A unit that has begun to stop continues after a renewal. Its controller then starts it again.
+3. A unit that has begun to stop continues after a renewal. Its permit then starts it again.
 """
 
 from dataclasses import replace
@@ -217,7 +217,7 @@ class Deadman:
         return is_unread or view.jobs.is_stale(unit) or bool(view.observed(unit).unproved)
 
     def _is_to_run(self, unit: UnitName) -> bool:
-        """Whether the unit's controller may want to open its gate."""
+        """Whether the unit's permit may want to open its gate."""
         view, spec = self._view, self._view.spec(unit)
         if spec is None or unit not in view.specs or not view.is_current or view.row(unit).lacks:
             return False

@@ -70,7 +70,7 @@ class LocalData:
         self._view.outbox.enqueue([unit])
 
     def reconcile(self, units: Iterable[UnitName]) -> None:
-        """Follow the services among some units, before their controller does. The log must be current."""
+        """Follow the services among some units, before their permit does. The log must be current."""
         if self._unreported and self._view.state.level >= DATA_LEVEL:
             self._report()
         for unit in units:

@@ -176,7 +176,7 @@ class LocalDisks:
         self._view.outbox.enqueue(name for name, one in self._seen.items() if one.part_of is None)
 
     def reconcile(self, units: Iterable[UnitName], *, is_quorate: bool) -> None:
-        """Follow the mounts and their owners among some units, before their controller does.
+        """Follow the mounts and their owners among some units, before their permit does.
 
         The log must be current.
         """
@@ -291,7 +291,7 @@ class LocalDisks:
         is_due = view.grant(unit) is not None and view.observed(unit).is_down
         if not is_due or not self._start_check.may_start(unit, is_running=True):
             self._ready_since.pop(unit, None)
-            # A provider may come up later in this round, and the controller would not ask again.
+            # A provider may come up later in this round, and the life cycle would not ask again.
             if is_due and (unit in self._with_devices or unit in self.reservations.mounts_after):
                 self._delayed[unit] = None
         elif self._must_wait(
