@@ -6,6 +6,7 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
+from synod.cli.main import SECTIONS
 from tests.paths import ROOT, SRC
 
 PUBLIC = "synod.client", "synod.__main__", "synod.lab.fence"
@@ -35,6 +36,8 @@ def test_every_module_is_reachable_from_an_installed_program_or_the_library() ->
     }
     scripts = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
     names = [*PUBLIC, *(script.partition(":")[0] for script in scripts.values())]
+    verbs = (place for section in SECTIONS.values() for place, _ in section.values())
+    names += [f"synod.cli.verbs.{place.partition(':')[0]}" for place in verbs]
     for program in (*ROOT.glob("generators/synod-*"), *ROOT.glob("libexec/synod-*")):
         if program.read_text().startswith("#!/usr/bin/python3"):
             names += names_used_by(program)

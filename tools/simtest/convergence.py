@@ -5,6 +5,7 @@ The judge (judge/) decides which units have to run. divergence() adds that the c
 with the machines. It reads the engines, but only to object: nothing that they say excuses a unit.
 """
 
+import operator
 from collections.abc import Callable, Container
 from typing import Final
 
@@ -221,7 +222,8 @@ def agree(world: CheckedWorld) -> None:
     encoded = encode_state(state)
     for machine in world.machines.values():
         own = machine.agent.node.state if machine.agent is not None else state
-        if own != state or encode_state(own) != encoded:
+        # Not "!=", which mypyc turns into "is not" for a subclass of a dataclass.
+        if operator.ne(own, state) or encode_state(own) != encoded:
             raise ViolationError(f"I5 replay: the state of {machine.name} differs from the replayed log")
 
 

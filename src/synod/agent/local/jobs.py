@@ -15,7 +15,7 @@ from synod.agent.local.address_stops import AddressStops
 from synod.agent.local.clock import from_monotonic
 from synod.agent.local.freezer import Freezer
 from synod.agent.local.parts import Parts
-from synod.agent.local.timers import read_timer
+from synod.agent.local.timers import read_timer, stamp_timer
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -155,6 +155,10 @@ class JobRunner:
             is_working = not is_stop and found.get("Type") == "oneshot" and not found["RemainAfterExit"]
             usec = timeout(found, is_stop=is_stop) or 0
             self._feed(TimeoutRead(unit=unit, is_stop=is_stop, usec=usec, is_working=is_working))
+
+    def stamp_timer(self, unit: UnitName, at_usec: int) -> None:
+        """Execute StampTimer."""
+        stamp_timer(unit, at_usec)
 
     def read_timer(self, unit: UnitName) -> None:
         """Start a read of a timer; TimerRead follows."""

@@ -7,7 +7,6 @@ from typing import Protocol, assert_never
 from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.jobs import JobRunner
-from synod.agent.local.timers import stamp_timer
 from synod.agent.member.gossip import GossipService
 from synod.agent.member.log_backend import Log
 from synod.agent.member.streams import Streams
@@ -117,7 +116,7 @@ class Executor:
             case effects.RefreshUnit():
                 self._jobs.refresh(effect)
             case effects.StampTimer(unit=unit, at_usec=at_usec):
-                stamp_timer(unit, at_usec)
+                self._jobs.stamp_timer(unit, at_usec)
             case effects.ReadTimer(unit=unit):
                 self._jobs.read_timer(unit)
             case effects.OrderDisks():
