@@ -13,7 +13,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_NOTICE, MessageId
-from synod.base.usec import USEC_PER_SEC, Usec, sooner
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.floating.contacts import BOOT_USEC, Contacts
 from synod.engine.floating.election import Election
@@ -90,7 +90,6 @@ class FloatingUnits:
         self._claimed: Final[dict[UnitName, None]] = {}
         self._independent: Final[dict[UnitName, None]] = {}
         view.share_floating(self._claimed, self._independent)
-        self._wake: Usec | None = None
         self._is_refused = False
 
     def set_refused(self, *, is_refused: bool) -> None:
@@ -109,13 +108,10 @@ class FloatingUnits:
 
     def reconcile(self) -> None:
         """Take the next step for each group, and send the offers that have changed."""
-        view, self._wake = self._view, None
-        if (self._specs or self._groups) and view.are_units_read and view.is_member:
-            self._advance_groups()
-        view.timers.set(self, self._wake)
-
-    def _advance_groups(self) -> None:
         view = self._view
+        view.timers.set(self, None)
+        if not (self._specs or self._groups) or not (view.are_units_read and view.is_member):
+            return
         self.contacts.refresh()
         if self._is_outdated:
             self._regroup()
@@ -139,7 +135,7 @@ class FloatingUnits:
 
     def _wake_at(self, moment: int | None) -> None:
         if moment is not None and self._view.now < moment < _LASTING:
-            self._wake = sooner(self._wake, Usec(moment))
+            self._view.timers.at_latest(self, Usec(moment))
 
     def _regroup(self) -> None:
         view, known = self._view, {frozenset(group.specs): group for group in self._groups}

@@ -231,7 +231,7 @@ class Attempt:
 
     def note_gate_passed(self) -> None:
         """Record that a start waited at the gate until it opened."""
-        self.was_gate_late = False
+        self.forget_skips()
 
     def note_progress(self, seen: LocalUnit, *, is_started: bool) -> None:
         """Update ``has_begun`` and ``was_in_transition``. ``is_started`` is false after a reset."""

@@ -11,7 +11,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.attributes import INFINITY
 from synod.model.commands import MoveUnit, NodeState
-from synod.model.obstacles import ANNOTATION
+from synod.model.obstacles import ANNOTATION, NODE
 from synod.model.rows import NodeRow, Row, may_run, obstacles
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -78,8 +78,11 @@ def participants(state: ClusterState, units: Iterable[UnitName]) -> list[NodeNam
 
 
 def obstacle(state: ClusterState, row: Row, node: NodeRow) -> str:
-    """Return why a floating unit cannot start on a node, wherever other units are; or ""."""
-    if found := obstacles(row, node):
+    """Return why the files keep a floating unit from starting on a node, or "".
+
+    The node's state does not count: the election needs no quorum, so the log may be wrong about it.
+    """
+    if found := [one for one in obstacles(row, node) if one.rule not in NODE]:
         return found[0].text
     if row.spec is None or not state.specs.get(row.reports[node.name]).is_floating:
         return DIFFERS
@@ -89,7 +92,8 @@ def obstacle(state: ClusterState, row: Row, node: NodeRow) -> str:
 def refusal(state: ClusterState, units: Iterable[UnitName], name: NodeName) -> str:
     """Return why a node could not take these units of a group now, as far as the log shows that; or ""."""
     for row in map(state.rows.__getitem__, units):
-        if text := obstacle(state, row, state.nodes[name]):
+        found = obstacles(row, state.nodes[name])
+        if text := found[0].text if found else obstacle(state, row, state.nodes[name]):
             return text
         for other in filter(None, map(state.rows.get, row.followed)):
             is_up = other.observed.get(name) in UP_STATES or other.is_done_on(name)
