@@ -157,13 +157,8 @@ def test_a_rule_means_across_nodes_what_it_means_on_one(kind: str, rule: Rule) -
 @pytest.mark.sweep(keep=20)
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
 @pytest.mark.parametrize("per_node", [("db",), ("web",), ("db", "web", "app")], ids="+".join)
-def test_a_rule_means_the_same_for_per_node_units(
-    request: pytest.FixtureRequest, per_node: tuple[str, ...], rule: Rule
-) -> None:
+def test_a_rule_means_the_same_for_per_node_units(per_node: tuple[str, ...], rule: Rule) -> None:
     """A per-node unit has no grants in the log, and no desired state unless another unit pulls it in."""
-    if (per_node, rule.name) == (("db",), "PartOf= After="):
-        reason = "in a restart of both, the hold of db and the start job of web wait for each other"
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
     for cell, across in RuleCluster(rule, "notify", per_node).play().items():
         found = difference(cell, RECORD[cell.title], across)
         assert bool(found) == bool(intended(cell)), f"{cell.title}: {found or 'the same'}"

@@ -408,6 +408,14 @@ class StopBarriers:
         is_waiting = seen.job == "start" and (seen.is_still or seen.active == "deactivating")
         return served.is_restart and (is_waiting or seen.job in RESTART_JOBS)
 
+    def _may_pass_gate(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether a gate that the barrier closes is not known to be closed. Other gates may stay open."""
+        view, spec = self._view, self._view.specs.get(unit)
+        is_needed = spec is not None and provider in spec.needed and not view.row(provider).is_done
+        return view.jobs.is_stale(unit) or (
+            is_needed and unit in view.open_gates and spec == view.spec(unit)
+        )
+
     def _spare(self, served: _ServedBarrier, unit: UnitName) -> None:
         view = self._view
         if unit not in served.spared:
@@ -463,7 +471,7 @@ class StopBarriers:
         served.awaits_log = self._must_catch_up(served)
         if served.awaits_log or self._awaits_ordered_stops(served):
             return
-        if any(name in view.open_gates or view.jobs.is_stale(name) for name in served.spared):
+        if any(self._may_pass_gate(name, served.unit) for name in served.spared):
             return  # its start may pass the gate before that is closed
         for name in served.spared:
             if view.observed(name).job == "start":  # otherwise PID 1 might skip a start that found it open
