@@ -16,7 +16,7 @@ from synod.model.rows import NodeRow, Row, may_run, obstacles
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit_state import DOWN_STATES, UP_STATES, holds_data
-from synod.planner.units.constraints import DIFFERS, lasting_score, preference_score
+from synod.planner.units.constraints import DIFFERS, preference_score
 
 
 def groups(state: ClusterState, units: Collection[UnitName]) -> list[list[UnitName]]:
@@ -86,7 +86,8 @@ def obstacle(state: ClusterState, row: Row, node: NodeRow) -> str:
         return found[0].text
     if row.spec is None or not state.specs.get(row.reports[node.name]).is_floating:
         return DIFFERS
-    return "Prefer= rules the node out" if lasting_score(row.spec, node) == -INFINITY else ""
+    is_ruled_out = any((one.points_on(node.attribute) or 0) <= -INFINITY for one in row.spec.prefer)
+    return "Prefer= rules the node out" if is_ruled_out else ""
 
 
 def refusal(state: ClusterState, units: Iterable[UnitName], name: NodeName) -> str:
