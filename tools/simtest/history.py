@@ -113,6 +113,8 @@ class History(Checker):
         """The attributes that were set with success."""
         self.ended: dict[UnitName, int] = {}
         """When each unit last went down, for any reason."""
+        self.lost: dict[UnitName, int] = {}
+        """When each unit last went down with its machine."""
         self.failed: dict[UnitName, dict[NodeName, int]] = {}
         """When a unit last failed or exited on each node, unless it has come back since."""
         self.node_lost_at = 0
@@ -367,7 +369,7 @@ class History(Checker):
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Record the end of a unit with its machine."""
         if not machine.is_on:
-            self.ended[unit] = self.node_lost_at = self._clock.now
+            self.ended[unit] = self.lost[unit] = self.node_lost_at = self._clock.now
 
     def _booted(self, machine: Machine) -> None:
         """Record the starts of the enabled units. Requests for single instances end with their boot."""

@@ -111,7 +111,8 @@ def _is_in_order(scene: Scene, unit: UnitName) -> bool:
     if scene.is_wanted(unit) is False:
         return not running
     if scene.is_batch(unit):
-        return scene.has_run(unit) and scene.verdict(unit) is Verdict.FREE
+        is_done = scene.has_run(unit) and not scene.is_outcome_unknown(unit)
+        return is_done and scene.verdict(unit) is Verdict.FREE
     if not running:
         return scene.verdict(unit) is Verdict.HELD and not scene.has_opted_out(unit)
     return len(running) >= (instances or len(scene.places(unit)))

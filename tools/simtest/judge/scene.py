@@ -217,6 +217,10 @@ class Scene:
         """Whether an instance has ended since the last start of a unit."""
         return self._history.ended.get(unit, -1) >= self.requested_at(unit)
 
+    def is_outcome_unknown(self, unit: UnitName) -> bool:
+        """Whether the last run of a job went down with its machine, and is not to be repeated."""
+        return self._history.lost.get(unit) == self._history.ended[unit] and not self.specs[unit].repeats_job
+
     def _ticket_obstacle(self, spec: UnitSpec) -> Verdict:
         history = self._history
         found = Verdict.UNDECIDED if spec.absent_tickets else Verdict.FREE
