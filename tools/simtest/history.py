@@ -353,6 +353,9 @@ class History(Checker):
             self.ended[unit] = self._clock.now
             if new == "failed" or old == "active":
                 self.note_failure(unit, machine.name)
+        elif (old, new) == ("activating", "deactivating") and spec is not None and spec.is_exclusive:
+            if machine.behaviours[unit].is_brief and not spec.repeats_job:
+                self.note_failure(unit, machine.name)  # an interrupted job
         elif new == "activating" and spec is not None and machine.services.show(unit).sub == AUTO_RESTART:
             self._may_start([*spec.wants, *spec.requires_any])  # the job of Restart= pulls them in
         elif new == "active" and spec is not None and spec.is_exclusive:
