@@ -527,7 +527,8 @@ class StopBarriers:
         """Whether a dependent still runs and must stop before the provider.
 
         A dependent that is down and has a start job does not run: it waits at its closed gate. A unit that
-        is only ordered after the provider delays it while that unit is stopping or has a grant on this node.
+        is only ordered after the provider delays it while that unit is stopping, or has a grant on this node
+        and is yet to stop. A restart whose stop has failed is over.
         """
         observed = self._view.observed(unit)
         if observed.is_down and not observed.is_populated and observed.job in ("", "start"):
@@ -537,9 +538,10 @@ class StopBarriers:
         if unit in propagated_stops(self._view, provider):
             is_later = unit in self._view.state.edges.before.get(provider, {})
             return is_later or not self._is_stopping_first(unit, provider)
-        return (
-            observed.job == "stop" or observed.active == "deactivating" or self._view.grant(unit) is not None
-        )
+        if observed.job == "stop" or observed.active == "deactivating":
+            return True
+        is_due = self._view.row(unit).desired is Desired.STOPPED or self.is_for_a_restart(unit)
+        return is_due and self._view.grant(unit) is not None
 
     def _stop_again(self, served: _ServedBarrier, units: list[UnitName]) -> None:
         """Repeat the stop of each dependent whose stop job failed or was canceled by a start job."""

@@ -16,7 +16,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
 from synod.engine.units.per_node import NodePermit
 from synod.model.adoption import UNHEARD
-from synod.model.commands import Observation, Observe
+from synod.model.commands import Desired, Observation, Observe
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
@@ -123,9 +123,12 @@ class Observations:
         For a stop that the log requested, the value is true only while the instance is still up. A later
         report must not propagate the stop again: the units that stopped with it may have been started since.
         """
+        row, is_up = self._view.row(unit), self._observed[unit] in UP_STATES
         if unit in self._per_node.requested_stops:
-            return self._observed[unit] in UP_STATES
-        return unit in self._stopped
+            return is_up
+        # The stop job may have to wait, as for the unit's barrier.
+        is_due = row.is_per_node and row.desired is Desired.STOPPED and not self._per_node.is_handled(unit)
+        return unit in self._stopped or (is_due and is_up)
 
     def _state(self, unit: UnitName) -> str:
         """Return the state to report. A unit is not reported as down while it has a process.
