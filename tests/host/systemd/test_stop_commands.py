@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from synod.host.systemd.stop_commands import may_freeze, may_kill
+from synod.host.systemd.stop_commands import command_programs, may_freeze, may_kill
 from synod.host.systemd.unitstate import unit_state
 
 PENDING, SUCCEEDED, FAILED, KILLED = (0, 0), (1, 0), (1, 1), (2, 9)
@@ -119,3 +119,20 @@ def test_the_last_run_of_an_inactive_oneshot(properties: dict[str, Any], is_torn
 def test_only_a_service_that_leaves_nothing_behind_is_frozen(properties, is_frozen):
     usual = {"Id": "db.service", "ActiveState": "deactivating", "SubState": "stop"}
     assert may_freeze(usual | properties) is is_frozen
+
+
+@pytest.mark.parametrize(
+    ("line", "programs"),
+    [
+        ("vgchange -ay vg", {"vgchange"}),
+        ("/sbin/vgchange -ay vg >/dev/null 2>&1 && udevadm settle; ", {"vgchange", "udevadm"}),
+        ("vgchange -ay vg & ip address add 192.0.2.1 dev eth0", {"vgchange", "ip"}),
+        ("vgchange -ay vg\npromote || true", {"vgchange", "promote", "true"}),
+        ("vgchange -ay $(promote)", {"sh"}),
+        ("vgchange -ay `promote`", {"sh"}),
+        ("", {"sh"}),
+    ],
+)
+def test_the_programs_of_a_shell_line(line: str, programs: set[str]) -> None:
+    start = [["/bin/sh", ["/bin/sh", "-ec", line], False, 0, 0, 0, 0, 0, *SUCCEEDED]]
+    assert command_programs({"ExecStart": start}) == programs

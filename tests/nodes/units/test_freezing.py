@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.system, needs(kernel=True, image="storage", in_order=T
 MOUNT, REDIS, POINT = "var-lib-redis.mount", "redis-server.service", "/var/lib/redis"
 KEYS, SAVE_USEC = 100, 8_000_000
 CLUSTER_NETWORK = 0
+ISCSI_TIMEOUT_SEC = 120
 
 
 @pytest.fixture(scope="module")
@@ -64,15 +65,19 @@ def served(cluster: Cluster, nodes: tuple[str, ...] = PAIR) -> str:
 
 
 @pytest.mark.parametrize(
-    "only", [pytest.param(None, marks=pytest.mark.core), CLUSTER_NETWORK], ids=["all", "cluster"]
+    ("only", "seconds"),
+    [pytest.param(None, 25, marks=pytest.mark.core), (CLUSTER_NETWORK, 25), (None, ISCSI_TIMEOUT_SEC + 25)],
+    ids=["all", "cluster", "long"],
 )
-def test_an_outage_of_the_whole_network_loses_no_write(cluster: Cluster, only: int | None) -> None:
-    fill(cluster, f"before {only}")
+def test_an_outage_of_the_whole_network_loses_no_write(
+    cluster: Cluster, only: int | None, seconds: int
+) -> None:
+    fill(cluster, value := f"before {only} {seconds}")
     for pair in combinations(NODES, 2):
         cluster.lab.cut(*pair, only=only)
-    cluster.stays(lambda: cluster.on() == [*NODES], "no node is reset", 25)
+    cluster.stays(lambda: cluster.on() == [*NODES], "no node is reset", seconds)
     cluster.lab.heal()
-    assert (served(cluster), cluster.on()) == (f"before {only}", [*NODES])
+    assert (served(cluster), cluster.on()) == (value, [*NODES])
     cluster.settle()
 
 
@@ -97,4 +102,8 @@ def test_after_a_takeover_the_frozen_service_never_continues(cluster: Cluster) -
     cluster.ok(ARRAY, "synodctl", "move", "--wait", REDIS, old)
     assert (served(cluster), cluster.on()) == (saved, [*NODES])
     cluster.stop(MOUNT)
+    timeout = "cat /sys/class/iscsi_session/*/recovery_tmo"
+    cluster.wait(
+        lambda: int(cluster.ok(old, "sh", "-c", timeout)) == ISCSI_TIMEOUT_SEC, "iSCSI has its timeout back"
+    )
     cluster.ok(old, "e2fsck", "-fn", shared_disk.disk(cluster))

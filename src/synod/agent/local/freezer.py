@@ -19,9 +19,10 @@ from synod.loop.tasks import spawn
 
 _DEVICE_PROGRAMS: Final = frozenset((
     *("vgchange", "lvchange", "lvm", "cryptsetup", "systemd-cryptsetup", "iscsiadm", "kpartx"),
+    *("dmsetup", "multipath", "pvscan", "vgscan", "udevadm", "sleep", "true"),
     *("LVM-activate", "LVM", "crypt", "iscsi"),
 ))  # fmt: skip
-"""The programs and OCF agents that only make a block device appear on their own node."""
+"""The programs and OCF agents that only make a block device appear on their own node, or wait for it."""
 
 
 class Freezer:

@@ -13,7 +13,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from synod.early.disks import reservation, stack
+from synod.early.disks import iscsi, reservation, stack
 from synod.early.disks.device import Device, at, list_directory, mounted_from, outermost
 from synod.early.disks.ioctls import DevicePath
 from synod.early.mount_table import Mount, disk_sequence, read_text, top_mount
@@ -145,6 +145,8 @@ def work(task: Task, last: Task | None, known: Outcome) -> Outcome:
     for disk, devices in task.paths.items():
         paths, are_paths_new = [DevicePath(one) for one, _ in devices], last.paths.get(disk) != devices
         name = f"{devices[0][0].node} ({disk})" if devices else disk
+        if disk in (*order["take"], *order["release"]):
+            iscsi.set_patience([one for one, _ in devices], is_held=disk in order["take"])
         try:
             if disk in order["take"]:
                 keys[disk] = reservation.take(

@@ -49,12 +49,12 @@ class Freezing:
 
         A frozen service keeps its mounts busy, so all of them must be reserved.
         """
-        view, owners = self._view, {unit: self._view.owners_of(unit)[0] for unit in left}
-        mounts = [self._is_reserved(owner) for unit, owner in owners.items() if is_mount(unit)]
+        view, owners = self._view, {unit: self._view.owners_of(unit) for unit in left}
+        mounts = [self._is_reserved(owner) for unit in filter(is_mount, owners) for owner in owners[unit]]
         if not (mounts and all(mounts)) or view.is_self_fencing or view.is_shutting_down:
             return []
         self._has_begun = True
-        return [unit for unit, owner in owners.items() if not shared_path(view.row(owner))]
+        return [unit for unit in owners if not any(shared_path(view.row(one)) for one in owners[unit])]
 
     def _is_reserved(self, unit: UnitName) -> bool:
         view, row = self._view, self._view.row(unit)
@@ -86,14 +86,18 @@ class Freezing:
 
     def _end_freeze(self, unit: UnitName) -> None:
         """Thaw or kill a unit, once its fate is known."""
-        view, owner = self._view, self._view.owners_of(unit)[0]
-        is_covered = view.may_open_gates or (view.is_lease_fresh and owner in view.anchored)
-        may_continue = view.grant(owner) is not None and is_covered
-        if not (may_continue or self._has_lost(owner) or view.is_shutting_down or view.is_leaving):
+        view, owners = self._view, self._view.owners_of(unit)
+        covered = (
+            one for one in owners if view.may_open_gates or (view.is_lease_fresh and one in view.anchored)
+        )
+        may_continue = any(view.grant(one) is not None for one in covered)
+        if not (
+            may_continue or all(map(self._has_lost, owners)) or view.is_shutting_down or view.is_leaving
+        ):
             return
         view.after(self, REPEAT_USEC)
         # A database whose save fails may never exit. Its disk may return a little later than the cluster.
-        if may_continue and self._has_failing_disk(owner):
+        if may_continue and any(map(self._has_failing_disk, owners)):
             if view.now < self._kill_at.setdefault(unit, Usec(view.now + RECOVERY_USEC)):
                 return
             may_continue = False

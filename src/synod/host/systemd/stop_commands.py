@@ -23,6 +23,7 @@ _LAUNCHER: Final = re.compile(
     r"(ba|da|z|k)?sh|env|flock|nice|ionice|chrt|su|sudo|runuser|ssh|systemd-run|(perl|python)[\d.]*"
 )
 """Packaged programs that run what the administrator has written."""
+_SHELL: Final = re.compile(r"(.*/)?(ba|da)?sh")
 
 Commands = Sequence[Sequence[Any]]
 
@@ -45,7 +46,17 @@ def may_freeze(properties: Mapping[str, Any]) -> bool:
 
 def command_programs(properties: Mapping[str, Any]) -> set[str]:
     """Return the file names of the programs that start a service."""
-    return {one[0].rpartition("/")[2] for one in _starts(properties)}
+    programs = (name for path, argv, *_ in _starts(properties) for name in _listed(path, argv) or [path])
+    return {name.rpartition("/")[2] for name in programs}
+
+
+def _listed(path: str, argv: Sequence[str]) -> list[str]:
+    """List the programs of "sh -c LINE", if the line is a plain list of commands."""
+    if not (_SHELL.fullmatch(path) and len(argv) == 3 and re.fullmatch(r"-[eux]*c[eux]*", argv[1])):
+        return []
+    # A separator within quotes only adds a word that is no known program.
+    commands = [] if re.search(r"[`()<]", argv[2]) else re.split(r"[;|\n]|(?<!>)&", argv[2])
+    return [words[0] for words in map(str.split, commands) if words]
 
 
 def has_stopped(properties: Mapping[str, Any]) -> bool:
