@@ -243,3 +243,14 @@ def test_the_stub_is_strict_perl(stub):
         ("perl", "-Mstrict", "-wc", stub), env={}, capture_output=True, text=True, check=False
     )
     assert done.stderr == f"{stub} syntax OK\n"
+
+
+def test_a_starting_unit_is_checked_at_once_and_fails_only_at_its_limit(checks):
+    script = "echo >>runs; echo not yet; test -e ready"
+    unit = checks.start("web", script, interval_usec=600_000_000, start_usec=1_000_000)
+    wait(lambda: checks.reasons[unit])
+    assert (checks.reasons[unit][0], checks.passed) == ("not passed within 1s: exit status 1", [])
+    assert checks.journal(unit) == f"not yet\n<4>The health check of {unit} has {checks.reasons[unit][0]}\n"
+    assert checks.runs("runs") > 1
+    (checks.root / "ready").touch()
+    wait(lambda: checks.passed)

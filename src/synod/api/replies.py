@@ -248,6 +248,8 @@ class HealthCheck(TypedDict):
     threshold: int
     rise: NotRequired[int]
     """Only for a NodeCheck=, whose results go to ``node-checked``."""
+    start_usec: NotRequired[int]
+    """Only while the agent waits for the first success: how long that may take."""
 
 
 class WatchedMount(TypedDict):

@@ -75,6 +75,7 @@ from synod.engine.units.disks import LocalDisks
 from synod.engine.units.elections import Elections
 from synod.engine.units.exclusive import GrantPermit
 from synod.engine.units.fail_counts import FailCounts
+from synod.engine.units.first_checks import FirstChecks
 from synod.engine.units.gates import Gates
 from synod.engine.units.health import HealthFailures
 from synod.engine.units.job_notes import JobNotes
@@ -256,6 +257,7 @@ class Components:
 
         # This node: its registration, lease, watchdog and departure
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, self.late, lease.asked)
+        self.first_checks: Final = FirstChecks(view, self.reporter.observations)
         self.lease: Final = Lease(
             view, lease, log.confirm, watchdog_deadline, lambda: log.core.backend.is_leaderless
         )

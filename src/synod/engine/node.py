@@ -476,6 +476,8 @@ class Node:
             for unit in around:
                 # Check for an exit before the life cycle can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
+                components.first_checks.reconcile(unit)
+                components.health.reconcile(unit)
             components.data.reconcile(around)
             components.disks.reconcile(around, is_quorate=self.log_core.quorate)
             for unit in around:

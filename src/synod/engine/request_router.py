@@ -82,9 +82,11 @@ def route_request(  # noqa: C901 (a table, one case per kind)
             components.health.handle(client, request, is_quorate=is_quorate)
         case HealthCheckPassed():
             components.remote_jobs.health_waits.checked(request.unit, None)
+            components.first_checks.end(request.unit)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case NoteCheckError():
             components.job_notes.note_check_error(request.unit, request.error)
+            components.first_checks.heard(request.unit, request.error)
             view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
         case NodeChecked():
             # A rolling restart goes on past a node that failed the check before it too, such as a standby.

@@ -94,6 +94,7 @@ class UnitRouter:
     def _observe(self, unit: LocalUnit) -> None:
         was_stopping = self._view.observed(unit.unit).job == "stop"
         unit = self._components.stop_failures.proofs.observe(unit)
+        self._components.first_checks.observe(unit)
         self._view.set_observed(unit)
         is_over = self._view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
         # If the unit's hold is still stopping, the unit's stop job was canceled before it could run. That is

@@ -3,7 +3,7 @@
 
 The monitor counts consecutive failures, and the agent decides how to react. Once the threshold is reached,
 every failure is reported. So a lost or ignored report does no harm, and the agent need not keep results.
-The first success is reported too, because a rolling restart waits for it.
+While the agent waits for the first success, the check runs in quick succession, and fails only at a limit.
 A NodeCheck= also runs at once, and reports each success from the number that it needs in a row.
 
 The monitor asks the agent for the settings before each check, so that a daemon-reload takes effect without a
@@ -13,7 +13,7 @@ executed, if so. That is no failure of the unit, which a mistyped command would 
 
 from typing import TYPE_CHECKING, Final, NoReturn, cast
 
-from synod.base.usec import USEC_PER_SEC
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, format_span
 from synod.early.agent_call import call, report_failed_check
 from synod.early.programs import absence
 from synod.monitor.stub import Ended, Stub, now
@@ -25,6 +25,8 @@ AGENT_SEC: Final = 15
 """Longer than systemd needs to restart a hung agent."""
 RETRY_USEC: Final = 2 * USEC_PER_SEC
 """The retry interval while the agent returns no settings."""
+PAUSE_USEC_MIN: Final = 50 * USEC_PER_MSEC
+"""The shortest pause between two checks of a starting unit. It grows to a second."""
 
 
 def fetch_settings(unit: str, error: str = "") -> "HealthCheck | None":
@@ -38,12 +40,14 @@ def fetch_settings(unit: str, error: str = "") -> "HealthCheck | None":
 def serve(stub: Stub, unit: str) -> NoReturn:
     """Check a unit until GoneError is raised."""
     failures, successes, logged, is_first = 0, 0, "", True
-    settings, has_passed = fetch_settings(unit), False
+    settings = fetch_settings(unit)
     error = absence(settings["argv"][0]) if settings else ""  # the first check may be minutes away
     while True:
         if error != logged:
             stub.log(f"<3>{unit} is not checked: {error}" if error else f"<5>{unit} is checked again.")
-            fetch_settings(unit, logged := error)
+            settings = fetch_settings(unit, logged := error)
+        if settings and "start_usec" in settings:
+            settings = _await_start(stub, unit, settings)
         stub.rest()
         if not (is_first and settings and "rise" in settings):
             stub.receive(now() + (settings["interval_usec"] if settings else RETRY_USEC))
@@ -52,15 +56,40 @@ def serve(stub: Stub, unit: str) -> NoReturn:
         if not settings or settings != previous or (ended := _run(stub, unit, settings)) is None:
             failures = successes = 0
         elif ended.error:
-            program = settings["argv"][0]
-            failures, successes, error = 0, 0, absence(program) or f"cannot execute {program}: {ended.error}"
+            failures, successes, error = 0, 0, _error(settings, ended)
         else:
             failures, error = _count(stub, unit, settings, ended, failures), ""
             successes = 0 if failures else successes + 1
             _report(unit, settings, ended, failures, successes)
-            if not (failures or has_passed):
-                has_passed = True
+            if successes == 1:
                 call("health-check-passed", {"unit": unit}, AGENT_SEC)
+
+
+def _await_start(stub: Stub, unit: str, settings: "HealthCheck | None") -> "HealthCheck | None":
+    """Check a unit for as long as the agent waits for its first success, and return the later settings."""
+    begun, is_logged = now(), False
+    while settings and "start_usec" in settings:
+        ended, error, limit = _run(stub, unit, settings), "", settings["start_usec"]
+        if ended is None or ended.error:
+            error = _error(settings, ended) if ended else ""
+        elif ended.code == 0:
+            call("health-check-passed", {"unit": unit}, AGENT_SEC)
+        elif now() >= begun + limit:
+            reason = f"not passed within {format_span(Usec(limit))}: {_reason(settings, ended)}"
+            if not is_logged:
+                stub.log(ended.text.rstrip())
+                stub.log(f"<4>The health check of {unit} has {reason}")
+            report_failed_check(unit, reason, AGENT_SEC)  # without the output, which may hold a password
+            is_logged = True
+        if not (error or (ended and ended.code == 0)):
+            stub.receive(now() + min(max((now() - begun) // 4, PAUSE_USEC_MIN), USEC_PER_SEC))
+        settings = fetch_settings(unit, error)
+    return settings
+
+
+def _error(settings: "HealthCheck", ended: Ended) -> str:
+    program = settings["argv"][0]
+    return absence(program) or f"cannot execute {program}: {ended.error}"
 
 
 def _run(stub: Stub, unit: str, settings: "HealthCheck") -> Ended | None:

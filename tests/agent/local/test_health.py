@@ -27,7 +27,7 @@ def loaded(directory: Path, command: str = "/bin/true") -> dict[UnitName, Loaded
 async def test_a_password_reaches_the_check_but_not_the_log(manager, tmp_path):  # noqa: F811
     units, checks = loaded(tmp_path, "/bin/true --password=canary"), HealthChecks(manager)
     checks.load(units)
-    assert checks.settings(DB)["argv"] == ["/bin/true", "--password=canary"]
+    assert (await checks.settings(DB, is_starting=False))["argv"] == ["/bin/true", "--password=canary"]
     assert "canary" not in repr(units[DB].annotation.spec)
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl restart --rolling``. The tests play the part of synod-health@."""
+"""``synodctl restart --rolling``."""
 
 import pytest
 
@@ -7,8 +7,6 @@ from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.events import ClientGone
 from synod.engine.protocol.requests import (
-    HealthCheckFailed,
-    HealthCheckPassed,
     NoteCheckError,
     RestartUnits,
     StartUnits,
@@ -72,11 +70,13 @@ def test_the_node_of_a_role_comes_last() -> None:
 
 def test_each_step_waits_for_the_check() -> None:
     world, order = running(CHECKED)
+    for machine in world.machines.values():
+        machine.failing_checks[u("web")] = None
     call = world.synodctl("c", ROLL)
     for done in ("a", "ab", "abc"):
         world.run(20 * SEC)
         assert (stopped(order), call.status) == (done, None)
-        synodctl(world, done[-1], HealthCheckPassed(unit=u("web")))
+        world[done[-1]].failing_checks.clear()
     assert world.wait(call).status == 0
 
 
@@ -86,15 +86,13 @@ def test_each_step_waits_for_the_check() -> None:
         ("check", "its health check failed (exit status 1)"),
         ("crash", "it did not stay up"),
         ("no program", "it is not checked: no such file"),
-        ("silence", "it was not healthy after 1min 10s"),
     ],
 )
 def test_it_stops_at_an_instance_that_is_not_healthy(cause: str, text: str) -> None:
     world, order = running(WEB if cause == "crash" else CHECKED)
+    world["a"].failing_checks[u("web")] = None
     call = roll_until(world, order, "a")
-    if cause == "check":
-        synodctl(world, "a", HealthCheckFailed(unit=u("web"), reason="exit status 1"))
-    elif cause == "crash":
+    if cause == "crash":
         world["a"].services.crash(u("web"))
     elif cause == "no program":
         synodctl(world, "a", NoteCheckError(unit=u("web"), error="no such file"))

@@ -429,3 +429,28 @@ def test_a_paused_cluster_keeps_the_address_of_a_failed_unit_until_a_stop(tmp_pa
     expect(world, "b", "b")
     assert synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True)).status == 0
     assert where(world, V4) == ""
+
+
+@pytest.mark.parametrize("seconds", [5, 100], ids=["first start", "after a failure"])
+def test_an_address_comes_only_to_an_instance_that_has_passed_its_check(
+    tmp_path: Path, seconds: int
+) -> None:
+    world = installed(tmp_path, "Instances=all", "HealthCheck=/bin/true")
+    world["c"].failing_checks[u("web")] = None
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    world.run(seconds * SEC)
+    assert (where(world, "web"), where(world, V4)) == ("abc", "b")
+    world["b"].power_cut()
+    becomes(world, lambda: where(world, V4) == "a", "the healthy node takes over", 20 * SEC)
+    assert world["c"].services.runs(u(V4)) == 0
+
+
+@both_kinds
+def test_an_address_does_not_wait_for_a_preferred_instance_that_never_passes(
+    tmp_path: Path, keys: str
+) -> None:
+    world = installed(tmp_path, "Instances=all", "HealthCheck=/bin/true", keys)
+    world["b"].failing_checks[u("web")] = None
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    becomes(world, lambda: where(world, V4) in ("a", "c"), "a healthy node has the address", 15 * SEC)
+    assert world["b"].services.runs(u(V4)) == 0

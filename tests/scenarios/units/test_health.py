@@ -5,7 +5,13 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.messages import MessageId
-from synod.engine.protocol.requests import HealthCheckFailed, PauseAll, ResetFailures, StartUnits
+from synod.engine.protocol.requests import (
+    HealthCheckFailed,
+    NoteCheckError,
+    PauseAll,
+    ResetFailures,
+    StartUnits,
+)
 from synod.model.commands import Desired
 from synod.model.spec import Reaction, UnitSpec
 from tests.scenarios.helpers import (
@@ -160,3 +166,63 @@ def test_reset_failed_clears_the_failed_checks_of_a_per_node_unit() -> None:
     world.run(SEC)
     fail(world)
     assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("abc", 3)
+
+
+KINDS = {
+    "exclusive": {},
+    "per-node": {"instances": None, "nodes": "b"},
+    "floating": {"instances": None, "is_floating": True},
+}
+
+
+def starting(kind: str, *others: UnitSpec) -> CheckedWorld:
+    """Return a cluster in which the check of db fails on b, where it starts first."""
+    keys = {"health_check": "true", "prefer": "b:10", **KINDS[kind]}
+    world = cluster(on("db", *keys.pop("nodes", "bc"), **keys), *others)
+    world["b"].failing_checks[u("db")] = None
+    world.run(3 * SEC)
+    return world
+
+
+@pytest.mark.parametrize("restarts_agent", [False, True], ids=["", "new agent"])
+@pytest.mark.parametrize("node", "ab")
+@pytest.mark.parametrize("kind", KINDS)
+def test_an_instance_is_up_when_it_has_passed_a_check(kind: str, node: str, restarts_agent: bool) -> None:
+    world = starting(kind, on("web", node, requires="db", after="db"))
+    call = world.synodctl("c", StartUnits(unit=u("db"), is_waiting=True))
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    world.run(5 * SEC)
+    if restarts_agent:
+        world["b"].kill_agent()
+    world.run(40 * SEC)
+    assert (where(world, "db"), where(world, "web"), call.status) == ("b", "", None)
+    world["b"].failing_checks.clear()
+    assert world.wait(call, 2 * SEC).status == 0
+    becomes(world, lambda: where(world, "web") == node, "web starts", 2 * SEC)
+    assert world["b"].services.runs(u("db")) == 1
+
+
+@pytest.mark.parametrize("kind", ["exclusive", "floating"])
+def test_a_check_that_never_passes_fails_the_start_and_the_next_node_is_tried(kind: str) -> None:
+    world = starting(kind)
+    behave(world, "db", timeout_usec=60 * SEC)
+    call = world.synodctl("a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(55 * SEC)
+    assert (where(world, "db"), call.status) == ("b", None)
+    assert world.wait(call, 15 * SEC).status == 0
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("c", 1)
+
+
+@pytest.mark.parametrize("cause", ["no program", "no monitor", "ignored"])
+def test_a_check_that_cannot_stop_its_unit_holds_nothing_up(cause: str) -> None:
+    reaction = Reaction.IGNORE if cause == "ignored" else Reaction.RECOVER
+    world = cluster(on("db", "b", health_check="true", when_failed=reaction))
+    world["b"].failing_checks[u("db")] = None
+    call = world.synodctl("a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run_until(lambda: where(world, "db") == "b", "db starts")
+    if cause == "no monitor":
+        world["b"]._checking.clear()
+    world.run(SEC)
+    if cause == "no program":
+        synodctl(world, "b", NoteCheckError(unit=u("db"), error="no such file"))
+    assert world.wait(call, 25 * SEC if cause == "no monitor" else SEC).status == 0

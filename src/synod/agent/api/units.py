@@ -191,9 +191,9 @@ async def health_check(call: Call, params: CheckParams) -> HealthCheck | None:
     """Note whether a unit's check can be executed. Return its settings, from this node's own annotation."""
     unit, error = await _introduced(call, params), params.get("error", "")[:REFUSAL_LENGTH_MAX]
     view = call.member.node.view
-    if error != view.row(unit).job_notes.get(view.me, JobNote()).check_error:
+    if error != view.row(unit).job_notes.get(view.me, JobNote()).check_error or unit in view.unproven:
         await call.member.ask(requests.NoteCheckError(unit=unit, error=error))
-    return call.agent.annotations.health_checks.settings(unit)
+    return await call.agent.annotations.health_checks.settings(unit, is_starting=unit in view.unproven)
 
 
 @serves(methods.HEALTH_CHECK_FAILED)
@@ -205,7 +205,7 @@ async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[
 
 @serves(methods.HEALTH_CHECK_PASSED)
 async def health_check_passed(call: Call, params: UnitParams) -> Pending[None]:
-    """Let a rolling restart go on."""
+    """Let an instance count as up."""
     return call.submit(requests.HealthCheckPassed(unit=await _introduced(call, params)))
 
 

@@ -17,6 +17,7 @@ from synod.base.ids import UnitName
 from synod.config.annotation import Annotation
 from synod.config.load import LoadedUnit, host_below
 from synod.config.terms import split_command
+from synod.host.systemd.durations import start_limit
 from synod.host.systemd.manager import Manager
 from synod.loop.tasks import spawn
 from synod.model.unit_state import DOWN_STATES, health_check_of
@@ -81,7 +82,7 @@ class HealthChecks:
             return error
         return None
 
-    def settings(self, unit: UnitName) -> HealthCheck | None:
+    async def settings(self, unit: UnitName, *, is_starting: bool) -> HealthCheck | None:
         """Return the settings for monitor/health.py, or None if the unit has no check.
 
         They are from this node's own annotation: root runs the command, so it must not come from the log.
@@ -102,4 +103,7 @@ class HealthChecks:
         }
         if spec.node_check:
             settings["rise"] = spec.health_rise
+        if is_starting:
+            limit = start_limit(await self._manager.properties(unit))
+            settings["start_usec"] = limit or spec.health_threshold * spec.health_interval_usec
         return settings

@@ -122,6 +122,7 @@ class NodeView:
         self.enforced_locks: Mapping[int, LockRequest] = {}
         self.overdue: Mapping[UnitName, None] = {}
         self.inert: Mapping[UnitName, None] = {}
+        self.unproven: Mapping[UnitName, Usec] = {}
         self.failing_mounts: Mapping[UnitName, None] = {}
         self.frozen_units: Final[dict[UnitName, None]] = {}
         """The units and parts that were last observed with ``is_inert``."""
@@ -283,6 +284,10 @@ class NodeView:
     def share_inert(self, units: Mapping[UnitName, None]) -> None:
         """Keep a reference to the units that have not stopped for the lease, and need no reset."""
         self.inert = units
+
+    def share_unproven(self, units: Mapping[UnitName, Usec]) -> None:
+        """Keep a reference to the active units that have not passed a check, and when each is late."""
+        self.unproven = units
 
     def share_failing_mounts(self, units: Mapping[UnitName, None]) -> None:
         """Keep a reference to the mounts, or their owners, whose I/O check gets errors."""
@@ -661,6 +666,14 @@ class NodeView:
         """List the units of which this one is a part, or else the unit itself."""
         observed = () if unit in self.specs else self._observed.values()
         return [seen.unit for seen in observed if any(one.unit == unit for one in seen.parts)] or [unit]
+
+    def is_ready(self, unit: UnitName) -> bool:
+        """Whether a unit is up for others: it runs here, and has passed its health check."""
+        return self.observed(unit).is_up and unit not in self.unproven
+
+    def is_outrun(self, unit: UnitName) -> bool:
+        """Whether an instance is late with its first check, while another is up. It may never pass."""
+        return unit in self.unproven and self.now >= self.unproven[unit] and self.row(unit).is_seen_up
 
     def may_be_starting(self, unit: UnitName) -> bool:
         """Whether a unit that was observed to be down may be starting by now."""

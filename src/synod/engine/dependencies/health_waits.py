@@ -86,7 +86,7 @@ class HealthWaits:
         view, seen, spec = self._view, self._view.observed(wait.unit), self._view.specs.get(wait.unit)
         if not seen.is_unclear and (not seen.is_up or seen.restarts != wait.restarts):
             return "it did not stay up"
-        if view.now < since + SETTLE_USEC:
+        if view.now < since + SETTLE_USEC or wait.unit in view.unproven:
             return ""
         if (wait.has_passed or not _is_checked(spec)) and self._readiness.exported(wait.unit):
             return "done"

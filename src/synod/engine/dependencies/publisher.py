@@ -67,7 +67,7 @@ class Publisher:
             self._reconciled[unit] = None
             if unit in view.state.edges.named_by or unit in view.state.edges.bound_by:
                 view.outbox.enqueue([unit])  # its mirrors were waiting for this
-        is_up = may_export and has_hold and observed.is_up and not is_going_down
+        is_up = may_export and has_hold and view.is_ready(unit) and not is_going_down
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
             is_stopping = self._barriers.is_raised(unit) or observed.job in DOWN_JOBS

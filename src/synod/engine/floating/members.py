@@ -111,6 +111,8 @@ class Members:
             return Fitness.READY
         if spec.is_address_of(name) and self._barriers.stopped_by.get(spec.unit) == name:
             return Fitness.UNFIT
+        if is_local and view.is_outrun(name):
+            return Fitness.UNFIT
         is_coming = self._is_starting(name) or (not is_local and self._is_expected(name))
         return Fitness.PREPARING if is_coming and view.row(name).spec is not None else Fitness.UNFIT
 
@@ -120,7 +122,7 @@ class Members:
         if self._barriers.is_raised(name) or self._barriers.is_served(name):
             return name not in spec.colocate_with and self._readiness.serves(name, spec, is_sure=True)
         if name in spec.colocate_with:
-            return view.observed(name).is_up or (row.is_done_on(view.me) and name not in spec.binds_to)
+            return view.is_ready(name) or (row.is_done_on(view.me) and name not in spec.binds_to)
         return self._readiness.serves(name, spec, is_sure=True) or (
             row.is_done and name not in spec.binds_to
         )
@@ -128,7 +130,8 @@ class Members:
     def _is_starting(self, unit: UnitName) -> bool:
         view, seen = self._view, self._view.observed(unit)
         has_job = seen.job in ("start", "restart", "try-restart") and unit in view.open_gates
-        return (has_job or view.jobs.is_being_started(unit)) and not seen.sub.startswith(AUTO_RESTART)
+        is_coming = has_job or view.jobs.is_being_started(unit) or unit in view.unproven
+        return is_coming and not seen.sub.startswith(AUTO_RESTART)
 
     def _is_expected(self, unit: UnitName) -> bool:
         """Whether the cluster is bringing a unit up. Without a lease this node's log may be out of date."""
@@ -141,7 +144,7 @@ class Members:
 
     def is_ruled_out(self, unit: UnitName) -> bool:
         """Whether a unit is not up, and its failures here make any other node the better choice."""
-        return self._view.now < self.ruled_out_until(unit) and not self._view.observed(unit).is_up
+        return self._view.now < self.ruled_out_until(unit) and not self._view.is_ready(unit)
 
     def ruled_out_until(self, unit: UnitName) -> int:
         """Return when the failures of a unit cease to count against this node."""
@@ -199,10 +202,10 @@ class Members:
     def _is_next(self, spec: UnitSpec, fitness: Mapping[UnitName, Fitness]) -> bool:
         """Whether the units of the group that a unit needs are up, and no earlier unit is about to start."""
         view = self._view
-        if not all(view.observed(name).is_up for name in spec.needed if name in fitness):
+        if not all(view.is_ready(name) for name in spec.needed if name in fitness):
             return False
         return not any(
-            not view.observed(name).is_up and fitness[name] is not Fitness.UNFIT
+            not view.is_ready(name) and fitness[name] is not Fitness.UNFIT
             if name in fitness
             else self._is_starting(name) or self._is_expected(name)
             for name in view.state.edges.after.get(spec.unit, ())

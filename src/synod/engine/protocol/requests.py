@@ -65,7 +65,7 @@ class HealthCheckFailed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealthCheckPassed:
-    """From synod-health@: the unit's check has succeeded for the first time since the unit's start."""
+    """From synod-health@: the unit's check has succeeded, and the agent may be waiting for that."""
 
     unit: UnitName
 

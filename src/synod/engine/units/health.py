@@ -57,23 +57,31 @@ class HealthFailures:
         may_restart = ((is_quorate or view.keeps_grants) and view.is_current) or unit in view.claimed
         if has_job or not (may_restart and view.observed(unit).is_up):
             return
-        self._life.fail(unit, reason)
+        self._life.fail(unit, reason, rules_out_node=unit in view.unproven)  # like any failed start
         if not spec.is_exclusive:
             self._fail_instance(spec, reason)
 
     def _is_exempt(self, spec: UnitSpec) -> bool:
         return spec.when_failed is Reaction.IGNORE or self._view.row(spec.unit).is_left_alone
 
+    def reconcile(self, unit: UnitName) -> None:
+        """Keep no address waiting for an instance that may never be up."""
+        if self._view.is_outrun(unit):
+            self._move_addresses(unit, "has not passed")
+
+    def _move_addresses(self, unit: UnitName, verb: str) -> None:
+        for name in self._view.state.edges.followed_by.get(unit, ()):
+            follower = self._view.spec(name)
+            if follower is not None and follower.is_address_of(unit) and not self._is_exempt(follower):
+                self._life.lose(name, f"{unit} {verb} its health check", rules_out_node=True)
+
     def _fail_instance(self, spec: UnitSpec, reason: str) -> None:
         """Do for an instance without a grant what the release of a grant would."""
         view, unit = self._view, spec.unit
         self._exits.expect_failure(unit)
-        # Move its addresses now: after a quick restart the instance is up, but may still not work.
-        has_others = any(node != view.me for node in view.row(unit).running_on)
-        for name in view.state.edges.followed_by.get(unit, ()) if has_others else ():
-            follower = view.spec(name)
-            if follower is not None and follower.is_address_of(unit) and not self._is_exempt(follower):
-                self._life.lose(name, f"{unit} has failed its health check", rules_out_node=True)
+        # After a quick restart the instance is up, but may still not work.
+        if any(node != view.me for node in view.row(unit).running_on):
+            self._move_addresses(unit, "has failed")
         if not view.row(unit).is_recovered:
             text = f"'{unit}' was stopped on {view.me}: {reason}; repair it, then start it there."
             alarm(view, self._proposals, MessageId.UNIT_UNHEALTHY, text, unit, kind=AlarmKind.UNHEALTHY)

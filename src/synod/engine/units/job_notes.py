@@ -119,13 +119,14 @@ class JobNotes:
         view, seen = self._view, self._view.observed(unit)
         if seen.is_unclear or unit not in view.specs or not view.are_units_read:
             return
-        is_moving = seen.active in MOVING_STATES and not seen.sub.startswith(AUTO_RESTART)
-        if self._moving.get(unit) != (seen.active if is_moving else None):
+        active = "activating" if unit in view.unproven else seen.active
+        is_moving = active in MOVING_STATES and not seen.sub.startswith(AUTO_RESTART)
+        if self._moving.get(unit) != (active if is_moving else None):
             self._moving.pop(unit, None)
             self._timeouts.pop(unit, None)
             view.timers.set((self, "slow", unit), None)
             if is_moving:
-                self._moving[unit] = seen.active
+                self._moving[unit] = active
                 view.after((self, "slow", unit), SLOW_USEC, partial(self._read_timeout, unit))
         logged = view.row(unit).job_notes.get(view.me, _BLANK)
         # Until the read, the timeout in the log may be an earlier agent's note about the same job.

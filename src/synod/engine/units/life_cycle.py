@@ -329,14 +329,14 @@ class LifeCycle:
             self._note_fault(instance, f"its part {seen.failed_part} has failed")
         return instance.fault
 
-    def fail(self, unit: UnitName, reason: str) -> None:
+    def fail(self, unit: UnitName, reason: str, *, rules_out_node: bool = False) -> None:
         """Have a unit stopped as failed, if it is running here."""
         instance = self._current(unit)
         if instance is None or instance.state is not RunState.RUNNING:
             return
         if is_mount(unit):
-            self.lose(unit, reason)
-        elif self._note_fault(instance, reason):
+            self.lose(unit, reason, rules_out_node=rules_out_node)
+        elif self._note_fault(instance, reason, rules_out_node=rules_out_node):
             text = f"Stopping '{unit}': {reason}."
             self._view.outbox.report(MessageId.UNIT_UNHEALTHY, PRIORITY_WARNING, text, unit)
 

@@ -142,6 +142,8 @@ class Observations:
         seen = self._view.observed(unit)
         if seen.sub == AUTO_RESTART:
             return AUTO_RESTART
+        if unit in self._view.unproven:
+            return "activating"
         has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
         edges, claims = self._view.state.edges, self._per_node.pending_claims
         is_awaited = has_run or unit in (claims if unit in edges.conflicts else edges.before)

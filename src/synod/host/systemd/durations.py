@@ -54,5 +54,12 @@ def timeout(properties: Mapping[str, Any], *, is_stop: bool) -> Usec | None:
     return Usec(limit * times) if limit * times < _INFINITY else None
 
 
+def start_limit(properties: Mapping[str, Any]) -> Usec | None:
+    """Return a unit's TimeoutStartSec=, or None if it has none or that is infinite."""
+    return (
+        timeout({key: properties[key] for key in properties if key not in _STARTING}, is_stop=False) or None
+    )
+
+
 def _count(properties: Mapping[str, Any], names: tuple[str, ...]) -> int:
     return sum(len(properties.get(name, ())) for name in names)

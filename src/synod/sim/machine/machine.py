@@ -15,7 +15,13 @@ from synod.engine.context.budget import UNITS_MAX
 from synod.engine.fencing.lease import HANG_USEC_MAX, LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
-from synod.engine.protocol.requests import MountBusy, NodeChecked
+from synod.engine.protocol.requests import (
+    HealthCheckFailed,
+    HealthCheckPassed,
+    MountBusy,
+    NodeChecked,
+    NoteCheckError,
+)
 from synod.log.protocol.effects import Ask, CancelRequests
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.stored import Stored
@@ -51,7 +57,9 @@ AGENT_STOP_USEC: Final = 20 * USEC_PER_SEC
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
 """The longest delay of an update from PID 1 to the agent, on a machine that is not busy."""
 CHECK_START_USEC: Final = 100 * USEC_PER_MSEC
-"""From the start of a unit to the first result of its NodeCheck=."""
+"""From the start of a unit to the first result of its check."""
+START_TIMEOUT_USEC: Final = 90 * USEC_PER_SEC
+"""systemd's DefaultTimeoutStartSec=."""
 BOOT_TIMEOUT_USEC: Final = 5 * USEC_PER_SEC
 """How long a waiter tries to reach the agent while the machine boots (docs/safety.md, 4.3)."""
 LOOK_USEC: Final = 1 * USEC_PER_SEC
@@ -107,7 +115,7 @@ class Machine:
         """What it finds for the services whose files point to data. Set this before their annotations."""
         self.storage = Storage(name, self.disks)
         self.failing_checks: dict[UnitName, None] = {}
-        """The units with NodeCheck= whose command fails on this machine."""
+        """The units whose NodeCheck=, or whose first HealthCheck=, fails on this machine."""
         self.counts_checks = True
         """Whether HealthCheckRise= and HealthCheckThreshold= apply. Otherwise each run gives a result."""
         self._checking: dict[UnitName, object] = {}
@@ -438,11 +446,39 @@ class Machine:
         self._begin_checks(self.specs)
 
     def _begin_checks(self, units: Iterable[UnitName]) -> None:
-        """Run the NodeCheck= of those units that are active, as synod-monitor.service does."""
+        """Run the NodeCheck= or the first checks of the active units, as synod-monitor.service does."""
         for unit in units:
-            if unit in self.specs and self.specs[unit].node_check and unit not in self._checking:
+            if (
+                (spec := self.specs.get(unit))
+                and (spec.node_check or spec.health_check)
+                and unit not in self._checking
+            ):
                 run = self._checking[unit] = object()
-                self.clock.after(CHECK_START_USEC, partial(self._check, unit, run, 0))
+                first = partial(self._check_first, unit, run, self.clock.now)
+                self.clock.after(
+                    CHECK_START_USEC, partial(self._check, unit, run, 0) if spec.node_check else first
+                )
+
+    def _check_first(self, unit: UnitName, run: object, begun: int) -> None:
+        """Run a check if the agent waits for its first success."""
+        if self._checking.get(unit) is not run:
+            return
+        view = self.agent.node.view if self.agent is not None else None
+        if (
+            self.agent is None
+            or view is None
+            or self.services.show(unit).is_down
+            or (view.is_current and view.observed(unit).is_up and unit not in view.unproven)
+        ):
+            del self._checking[unit]
+            return
+        if unit not in self.failing_checks:
+            self.agent.ask(HealthCheckPassed(unit=unit), lambda _, __: None)
+        else:
+            self.agent.ask(NoteCheckError(unit=unit, error=""), lambda _, __: None)
+            if self.clock.now >= begun + (self.services.behaviour(unit).timeout_usec or START_TIMEOUT_USEC):
+                self.agent.ask(HealthCheckFailed(unit=unit, reason="exit status 1"), lambda _, __: None)
+        self.clock.after(USEC_PER_SEC, partial(self._check_first, unit, run, begun))
 
     def _check(self, unit: UnitName, run: object, streak: int) -> None:
         """Run a check once. ``streak`` counts the successes in a row, or if it is negative the failures."""
