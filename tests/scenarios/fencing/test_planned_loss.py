@@ -31,6 +31,7 @@ from tests.scenarios.helpers import (
     where,
     with_devices,
 )
+from tests.scenarios.tiers.clusters import running_pair
 
 ORDERS = ["".join(order) for order in permutations("abc")]
 
@@ -151,6 +152,33 @@ def test_the_agents_may_be_stopped_one_after_another(order: str) -> None:
         world.run_until(lambda name=name: world[name].agent is None, "it has stopped", 5 * SEC)  # type: ignore[misc]
     world.run(30 * SEC)
     assert (where(world, "db"), world["b"].boots) == ("b", 1)
+
+
+@pytest.mark.parametrize("is_shutdown", [False, True])
+def test_the_voter_waits_for_a_child_that_is_looking_for_a_parent(*, is_shutdown: bool) -> None:
+    world = running_pair(x="b")
+    world.network.isolate(lambda name: name == "x", tuple(map(NodeName, "acx")))  # it cannot attach at once
+    world["b"].stop_agent()
+    world.run_until(lambda: world["b"].agent is None, "the parent has stopped")
+    if is_shutdown:
+        world["c"].shut_down(is_reboot=False)
+    else:
+        world["c"].stop_agent()
+    world.run(400 * MSEC)
+    world.network.heal_all()
+    becomes(world, lambda: world["c"].agent is None, "the quorum has ended", 2 * SEC)
+    world.run(30 * SEC)
+    assert (where(world, "db"), world["x"].boots) == ("x", 1)
+
+
+def test_a_child_that_has_failed_does_not_keep_the_voter() -> None:
+    world = running_pair(x="b")
+    world["b"].stop_agent()
+    world["x"].power_cut()
+    world.run(100 * MSEC)
+    world["c"].stop_agent()
+    becomes(world, lambda: world["c"].agent is None, "the agent has stopped", 10 * SEC)
+    assert node_of(world, "a").state.nodes[NodeName("c")].state is NodeState.UNATTENDED
 
 
 @pytest.mark.parametrize("is_shutdown", [False, True])

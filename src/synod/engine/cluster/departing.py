@@ -135,8 +135,15 @@ class DepartingNode:
         return [row for name, row in view.state.nodes.items() if view.is_in_contact(name)]
 
     def is_awaited(self) -> bool:
-        """Whether this node's vote is needed to make it a learner, or to withdraw a peer's watchdog."""
-        peers = self.peers_that_need_me() if self.is_quorate() else ()
+        """Whether this node's vote is needed to make it a learner, or to withdraw a peer's watchdog.
+
+        A peer with exclusive units counts even without contact: the departure of its parent has just that
+        effect. If it has failed instead, the wait ends when the leader declares it lost.
+        """
+        view, peers = self.view, list[NodeRow]()
+        if view.is_quorum_ending and self.is_voter() and self.is_quorate():
+            others = (row for name, row in view.state.nodes.items() if name != view.me)
+            peers = [row for row in others if view.is_in_contact(row.name) or row.name in view.grant_holders]
         states = [row.state for row in peers if row.has_watchdog]
         return self.is_needed() or NodeState.ONLINE in states or NodeState.LEAVING in states
 
