@@ -2,7 +2,8 @@
 """Checks that a floating unit gets a second instance only after a fault (I11; docs/safety.md, 11.2).
 
 A start, a move, a drain, a crash of the unit, a shutdown and a restart of an agent are no such faults. Nor
-is a power loss. simtest/partitions.py checks that each part of a split cluster gets an instance.
+is a power loss. But children reach other nodes only through a parent, so the absence of all possible parents
+splits the cluster (11.1). simtest/partitions.py checks that each part of a split cluster gets an instance.
 """
 
 from simtest.checks.base import Checker, Machines, is_active
@@ -29,7 +30,8 @@ class FloatingChecker(Checker):
         for other in self._machines.values():
             is_managed = other.is_agent_wanted and not other.services.is_hung
             is_second = other is not machine and is_active(other, unit)
-            if is_second and is_managed and self._healthy.is_calm(self.formed_at):
+            is_unexplained = is_second and is_managed and self._healthy.is_calm(self.formed_at)
+            if is_unexplained and not any(self._healthy.is_orphan(one.name) for one in (machine, other)):
                 raise ViolationError(
                     f"I11 floating: {unit} runs on {other.name} and {machine.name}, without any fault"
                 )

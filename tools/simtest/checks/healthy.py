@@ -25,6 +25,10 @@ RESTART_USEC: Final = 1 * USEC_PER_SEC
 """A machine that lacks its agent for longer has a fault."""
 SLOW_USEC: Final = 20 * USEC_PER_MSEC
 """A disk or a network with longer delays has a fault."""
+ORPHAN_USEC: Final = 3 * USEC_PER_SEC
+"""A child for which no possible parent has had an agent for longer is cut off."""
+RETURN_USEC: Final = 5 * USEC_PER_SEC
+"""How long that lasts after a parent's return: the child attaches, and a start that has begun ends."""
 EXCUSE_USEC: Final = 40 * USEC_PER_SEC
 """For how long a fault may have consequences: a lease, and a device that times out."""
 
@@ -46,6 +50,8 @@ class HealthyChecker(Checker):
         self._off_at: dict[NodeName, int] = {}
         self._requested: dict[NodeName, None] = {}
         self._agent_seen_at: dict[NodeName, int] = {}
+        self._parentless_since: dict[NodeName, int] = {}
+        self._orphan_at: dict[NodeName, int] = {}
 
     def requested(self, name: NodeName) -> None:
         """Allow the fencing of a node from now on. An administrator's request may wait for many devices."""
@@ -77,6 +83,21 @@ class HealthyChecker(Checker):
                 self._voters[name] = node.log_core.voters
                 if node.state.is_child(name) and any(parent in faulty for parent in node.state.mesh):
                     self._faulty_at[name] = now
+            self._look_for_parents(machine)
+
+    def _look_for_parents(self, machine: Machine) -> None:
+        name, now = machine.name, self._clock.now
+        state = None if machine.agent is None else machine.agent.node.state
+        mesh = state.mesh if state is not None and state.is_child(name) else ()
+        if not mesh or any(self._machines[parent].agent is not None for parent in mesh):
+            self._parentless_since.pop(name, None)
+        elif self._parentless_since.setdefault(name, now) + ORPHAN_USEC < now:
+            self._orphan_at[name] = now
+
+    def is_orphan(self, name: NodeName) -> bool:
+        """Return whether a child is cut off from all other nodes, because no possible parent runs."""
+        self._look()
+        return self._clock.now < self._orphan_at.get(name, -RETURN_USEC) + RETURN_USEC
 
     def _is_recent(self, name: NodeName, *moments: Mapping[NodeName, int]) -> bool:
         return any(self._clock.now < one.get(name, -EXCUSE_USEC) + EXCUSE_USEC for one in moments)
