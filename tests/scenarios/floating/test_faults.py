@@ -6,7 +6,7 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import MembershipRefused
-from synod.engine.protocol.requests import HealthCheckFailed, StopUnits
+from synod.engine.protocol.requests import HealthCheckFailed, StartUnits, StopUnits
 from tests.scenarios.floating.groups import (
     LONG,
     VIP,
@@ -18,7 +18,19 @@ from tests.scenarios.floating.groups import (
     started,
     stays,
 )
-from tests.scenarios.helpers import MSEC, SEC, becomes, behave, cluster, spec, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 from tests.scenarios.tiers.clusters import attach, tiered
 
 A, B, C = map(NodeName, "abc")
@@ -302,6 +314,32 @@ def test_the_loss_of_a_parent_moves_nothing() -> None:
     attach(world, x="b", y="b", z="a")
     started(world, "x")["b"].power_cut()
     stays(world, "x", LONG)
+
+
+@pytest.mark.parametrize("nodes", ["x c", "x y"])
+def test_a_child_that_loses_its_parent_during_an_election_starts_no_second_instance(nodes: str) -> None:
+    world = tiered(*shaped("per-node", nodes=f"b {nodes}", prefer="b:10"))
+    attach(world, x="b", y="b", z="a")
+    behave(world, "proxy", "b", start_usec=LONG)  # the others leave the group to b meanwhile
+    order = Order(world)
+    assert synodctl(world, "a", StartUnits(unit=u(VIP), is_waiting=False)).status == 0
+    stays(world, "", SEC)
+    world["b"].power_cut()
+    becomes(world, lambda: one_of(world, nodes), "another node serves", 9 * SEC)
+    stays(world, serving(world))
+    assert sum(line.startswith(f"{VIP} activating") for line in order.lines) == 1
+
+
+def test_children_without_any_parent_are_parts_of_a_split_cluster() -> None:
+    world = tiered(floating(VIP, nodes="x y", prefer="x:10"))
+    started(world, "x")
+    for name in "abc":
+        world[name].power_cut()
+    stays(world, "x", 15 * SEC)
+    becomes(world, lambda: serving(world) == "xy", "each child serves", 10 * SEC)
+    world["a"].power_on()
+    becomes(world, lambda: serving(world) == "x", "the first instance is left", 10 * SEC)
+    stays(world, "x")
 
 
 @pytest.mark.parametrize("is_told_late", [False, True])

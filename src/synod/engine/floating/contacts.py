@@ -34,6 +34,8 @@ class _Peer:
     since: Usec
     """When the peer was last heard, or since when it is heard."""
     is_heard: bool = False
+    is_out_of_sight: bool = False
+    """Whether it was lost with a route, such as this node's parent, which says nothing about the peer."""
     message: Offers | None = None
     offers: dict[UnitName, Offer] = field(default_factory=dict)
     """The offers of ``message``, under each of their units."""
@@ -82,7 +84,7 @@ class Contacts:
         if is_timeout:
             self._timeouts.setdefault(node, self._view.now)
         if (peer := self._peers.get(node)) is not None:
-            self._stop_hearing(peer)
+            self._stop_hearing(peer, is_out_of_sight=False)
 
     def reached(self, node: NodeName) -> None:
         """Record a new stream or route to a node."""
@@ -96,21 +98,21 @@ class Contacts:
         """Whether a node's machine has fallen silent."""
         return node in self._timeouts
 
-    def _stop_hearing(self, peer: _Peer) -> None:
+    def _stop_hearing(self, peer: _Peer, *, is_out_of_sight: bool) -> None:
         if peer.is_heard:
-            peer.is_heard, peer.since = False, self._view.now
+            peer.is_heard, peer.is_out_of_sight, peer.since = False, is_out_of_sight, self._view.now
 
     def refresh(self) -> None:
         """Follow the routes. Call this before any query of a step."""
         view = self._view
         self._begun = view.now if self._begun is None else self._begun
-        if view.is_child and view.parent is None:
+        if view.is_child and not view.relayed:  # it has no parent, or lacks the routes of a new one
             self._attentive_since = view.now
         for name, peer in list(self._peers.items()):
             if name not in view.state.nodes:
                 del self._peers[name]
             elif not view.is_reachable(name):
-                self._stop_hearing(peer)
+                self._stop_hearing(peer, is_out_of_sight=True)
 
     def _peer(self, node: NodeName) -> _Peer:
         if node not in self._peers:
@@ -142,10 +144,10 @@ class Contacts:
                 return Usec(0)
             is_listed = any(node in view.row(unit).running_on for unit in units)
             wait = AGENT_USEC if is_listed and state is NodeState.UNATTENDED else BOOT_USEC
-        elif last is None or last.claim is Claim.NONE:
-            return Usec(0)
-        elif last.claim is Claim.RELEASING:
-            return Usec(peer.since + SILENCE_USEC)
+        elif last is None or last.claim in (Claim.NONE, Claim.RELEASING):
+            if peer.is_out_of_sight or (last is not None and last.is_fit):  # it may be bidding by now
+                return Usec(min(peer.since + wait, max(peer.since, self._attentive_since) + SILENCE_USEC))
+            return Usec(0 if last is None or last.claim is Claim.NONE else peer.since + SILENCE_USEC)
         until = peer.since + wait
         since = max(self._timeouts.get(node, peer.since), peer.since)  # a relay may have reached it longer
         if node in self._timeouts and not self._is_alive(node, since):
