@@ -283,11 +283,15 @@ class History(Checker):
         )
 
     def _may_start(self, units: list[UnitName], node: NodeName | None = None) -> list[Write]:
-        """Record a start that may happen. With a ``node``, that is a start of the instances on it."""
+        """Record a start that may happen. With a ``node``, that is a start of the instances on it.
+
+        What these pull in starts for the whole cluster, and may in turn pull in all instances of ``units``.
+        """
         specs, found = self.specs, list[Write]()
+        shared = pulled_in(specs, [one for name in units if name in specs for one in specs[name].pulled_in])
         for name in pulled_in(specs, units):
             others = conflicts(specs, name)
-            found.append(self._set(name, value=True, node=node if name in units and not others else None))
+            found.append(self._set(name, value=True, node=None if name in shared or others else node))
             found += [self._set(other, value=False) for other in others]
         return found
 

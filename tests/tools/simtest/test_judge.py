@@ -23,7 +23,18 @@ from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.transaction import Transaction
-from tests.scenarios.helpers import DB, SEC, WEB, behave, cluster, spec, synodctl, where, with_devices
+from tests.scenarios.helpers import (
+    DB,
+    SEC,
+    WEB,
+    behave,
+    cluster,
+    spec,
+    synodctl,
+    systemctl,
+    where,
+    with_devices,
+)
 
 pytestmark = pytest.mark.usefixtures("no_traces")
 
@@ -61,6 +72,13 @@ def test_a_command_without_an_answer_decides_nothing() -> None:
     world.network.heal_all()
     converge(world, rest_usec=SEC)
     assert (stop.status, world.tally) == (None, Tally(wanted=2, must_run=1))
+
+
+def test_a_provider_that_wants_a_per_node_unit_may_start_all_its_instances() -> None:
+    world = cluster(spec("db", wants="web"), spec("web", instances=None, requires="db", after="db"))
+    assert systemctl(world, "c", "start", "web").status == 0
+    converge(world, rest_usec=SEC)
+    assert where(world, "web") == "abc"
 
 
 def test_a_planner_that_refuses_every_node_is_caught(monkeypatch: Patch) -> None:
