@@ -3,6 +3,7 @@
 
 from dataclasses import fields
 
+import msgpack
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -161,8 +162,8 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True,
-                rules_out_node=True, succeeded_usec=7),
-        "9f0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2c2c2c307",
+                rules_out_node=True, succeeded_usec=7, served_request=5),
+        "dc00100caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2c2c2c30705",
     ),
     (
         Observe(node=A, applied=7, observations=(
@@ -458,11 +459,11 @@ def test_a_spec_with_all_about_placement() -> None:
 
 @pytest.mark.parametrize(("command", "data"), GOLDEN, ids=lambda value: type(value).__name__)
 def test_an_unknown_last_field_of_a_newer_release_is_malformed(command: Command, data: str) -> None:
-    raw = bytearray.fromhex(data)
-    assert raw[0] == 0x90 | len(fields(command)) + 1
-    raw[:1] = bytes([raw[0] + 1]) if raw[0] < 0x9F else b"\xdc\x00\x10"  # a longer array has another header
+    raw, count = bytes.fromhex(data), len(fields(command)) + 1
+    header, longer = (msgpack.Packer().pack_array_header(length) for length in (count, count + 1))
+    assert raw.startswith(header)
     with pytest.raises(MalformedError, match=f"{type(command).__name__}: unknown field"):
-        decode_command(bytes(raw) + b"\xc0")
+        decode_command(longer + raw.removeprefix(header) + b"\xc0")
 
 
 def test_a_part_of_a_command_is_none() -> None:

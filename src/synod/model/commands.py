@@ -465,6 +465,8 @@ class Release:
     """Whether the failure counts as if the unit had reached FailureLimit= on the node."""
     succeeded_usec: int = field(default=0, metadata={SINCE: 3})
     """When a job has succeeded, in microseconds since 1970; otherwise 0."""
+    served_request: int | None = field(default=None, metadata={SINCE: 3})
+    """For a job: the last ``Grant.requested`` that its node had applied before the end of the run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,7 +21,15 @@ from synod.model.commands import (
     StopReason,
     UnitExited,
 )
-from synod.model.grants import REQUEST_LEVEL, carry_out, end_move, give, note_start_request, release
+from synod.model.grants import (
+    REQUEST_LEVEL,
+    carry_out,
+    end_move,
+    give,
+    is_overtaken,
+    note_start_request,
+    release,
+)
 from synod.model.providers import Occasion
 from synod.model.rows import PRERELEASE_LEVEL, Row
 from synod.model.state_tables import StateTables
@@ -122,9 +130,12 @@ def apply_release(state: StateTables, command: Release, index: int) -> Change:
     level, followers = PRERELEASE_LEVEL if state.is_prerelease else state.level, list[UnitName]()
     if level > PRERELEASE_LEVEL:
         command, followers = end_move(state.rows, state.edges, grant, command)
+    is_requested_again = row.is_wanted and is_overtaken(command, grant)
     release(row, grant, state.nodes[command.node], command)
     transaction = state.transaction(index)
-    if row.desired is Desired.STARTED and command.ending is not StopReason.STOPPED:
+    if is_requested_again:
+        row.failure, row.has_been_up = None, False  # as if that request had followed the release
+    elif row.desired is Desired.STARTED and command.ending is not StopReason.STOPPED:
         is_upheld = transaction.is_upheld(row.unit)
         note_failure(row, state.nodes, state.specs, command, level=level, is_upheld=is_upheld)
     has_run = command.was_up or (command.ending is not StopReason.STOPPED and not command.was_skipped)

@@ -139,6 +139,14 @@ def note_start_request(row: Row, index: int) -> None:
             row.grants[grant.instance] = replace(grant, requested=index)
 
 
+def is_overtaken(command: Release, grant: Grant) -> bool:
+    """Whether the log has a start request that came too late to join the run whose end a release reports.
+
+    Only the holder can tell: in the log, a request during the run and one after it both precede the release.
+    """
+    return command.served_request is not None and command.served_request < grant.requested
+
+
 def end_move(
     rows: Mapping[UnitName, Row], edges: Edges, grant: Grant, command: Release
 ) -> tuple[Release, list[UnitName]]:

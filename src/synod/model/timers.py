@@ -39,7 +39,7 @@ class ReportTimer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoteRun:
-    """Records that a timer has elapsed, or that a job is about to begin."""
+    """Records that a timer has elapsed, that a job is about to begin, or that a request has joined it."""
 
     TAG = 204
     LEVEL = 3
@@ -47,6 +47,6 @@ class NoteRun:
     unit: UnitName
     node: NodeName
     at_usec: int
-    """In microseconds since 1970."""
+    """In microseconds since 1970; 0 if the job was at work already."""
     epoch: int = 0
     """The grant under which a job begins, unless it may be repeated."""

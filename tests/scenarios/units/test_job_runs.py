@@ -5,9 +5,23 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.engine.protocol.events import TimerRead
-from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
+from synod.engine.protocol.requests import Drain, StartTogether, StartUnits, StopUnits
 from synod.engine.status.measurements import describe_measurements
-from tests.scenarios.helpers import SEC, behave, cluster, node_of, on, spec, synodctl, systemctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    behave,
+    cluster,
+    node_of,
+    on,
+    premise,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 EVENTS = {
     "power loss": lambda world: world["b"].power_cut(),
@@ -88,3 +102,83 @@ def test_a_timer_takes_its_last_run_to_its_next_node() -> None:
     world["b"].power_cut()
     world.run(30 * SEC)
     assert world[where(world, "job.timer")].stamps == {u("job.timer"): 12345}
+
+
+STARTS = {
+    "systemctl": lambda world, node: world.systemctl(node, "start", u("job")),
+    "synodctl": lambda world, node: world.synodctl(node, StartUnits(unit=u("job"), is_waiting=False)),
+    "with another unit": lambda world, node: world.synodctl(
+        node, StartTogether(unit=u("db"), along=(u("job"),))
+    ),
+}
+
+
+@pytest.mark.sweep(keep=6)
+@pytest.mark.parametrize(
+    ("failures", "keys"), [(0, {}), (1, {}), (0, {"repeats_job": True}), (0, {"is_managed": False})]
+)
+@pytest.mark.parametrize("start", STARTS)
+def test_a_start_that_overtakes_the_release_of_a_job_runs_it_again(
+    start: str, failures: int, keys: dict[str, bool]
+) -> None:
+    world = at_work(failures=failures, **keys)
+    leader = world.leader().name
+    premise(leader != "b", "the log must advance without b")
+    begun = count_runs(world)
+    world.run(SEC + 800 * MSEC)
+    world.network.cut("b", leader)
+    world.run(300 * MSEC)
+    premise(not world["b"].services.job_of(u("job")), "the job must have ended")
+    call = STARTS[start](world, leader)
+    world.run(100 * MSEC)
+    premise(not begun and row(world, "job").grants, "the release must be in flight")
+    world.network.heal_all()
+    world.run(20 * SEC)
+    assert (len(begun), call.status, row(world, "job").is_done) == (1, 0, True)
+    assert where(world, "mail") == ("a" if failures else "")
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("repeats_job", [False, True])
+@pytest.mark.parametrize("node", "ab")
+@pytest.mark.parametrize("start", STARTS)
+def test_a_start_joins_a_job_that_is_at_work(start: str, node: str, repeats_job: bool) -> None:
+    world = at_work(repeats_job=repeats_job)
+    begun = count_runs(world)
+    calls = [STARTS["systemctl"](world, "c")]
+    world.run(500 * MSEC)
+    calls.append(STARTS[start](world, node))
+    world.run(20 * SEC)
+    assert (begun, [call.status for call in calls], row(world, "job").is_done) == ([], [0, 0], True)
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("event", ["power loss", "stop of its provider"])
+@pytest.mark.parametrize("start", STARTS)
+def test_a_start_that_has_joined_a_job_does_not_repeat_it_when_it_is_interrupted(
+    start: str, event: str
+) -> None:
+    world = at_work()
+    begun, begun_at = count_runs(world), row(world, "job").last_run_usec
+    STARTS[start](world, "a")
+    world.run(500 * MSEC)
+    EVENTS[event](world)
+    world.run(30 * SEC)
+    assert (begun, row(world, "job").last_run_usec) == ([], begun_at)
+
+
+@pytest.mark.parametrize("repeats_job", [False, True])
+def test_a_start_joins_a_short_job_that_waits_for_its_provider(repeats_job: bool) -> None:
+    job = spec("job", prefer="b:10", requires="db", after="db", repeats_job=repeats_job)
+    world = cluster(job, on("db", "a"))
+    behave(world, "db", start_usec=2 * SEC)
+    behave(world, "job", is_brief=True, start_usec=1)
+    for machine in world.machines.values():
+        machine.reload(machine.specs)
+    world.run(3 * SEC)
+    begun = count_runs(world)
+    for _ in range(2):
+        STARTS["with another unit"](world, "a")
+        world.run(500 * MSEC)
+    world.run(10 * SEC)
+    assert begun == ["b"]

@@ -41,6 +41,7 @@ from synod.model.rows import barred
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
+from synod.model.timers import NoteRun
 from synod.model.transaction import Transaction, masked, pulled_in, stopping_cause
 from synod.model.unit_recovery import is_held_up
 
@@ -282,10 +283,22 @@ class DesiredStateProposer:
             self._propose(request, [request.unit], request.desired)
         elif isinstance(request, PendingGate) and spec is not None and not spec.is_placed:
             self._request_instance(request, spec)
-        elif not self._view.is_registered:  # the state that a new agent has replayed so far may be old
+        elif not self._view.is_registered or self._may_follow_run(request):
+            # The state that a new agent has replayed so far may be old, and the log learns late of an end.
             self._propose(request, [request.unit], Desired.STARTED)
         else:
             self._propose_if_needed(request, (request.unit,))
+
+    def _may_follow_run(self, request: PendingRequest) -> bool:
+        """Whether a start names a job whose run may be over. Only its node can tell, and needs an entry.
+
+        An await is excluded, because the entry of its dependent may have caused that very run.
+        """
+        view, row = self._view, self._view.row(request.unit)
+        if isinstance(request, PendingAwait) or view.state.level < NoteRun.LEVEL:
+            return False
+        is_unrecorded = row.spec is not None and row.spec.repeats_job and view.observed(row.unit).is_batch
+        return any(grant.begun or is_unrecorded for grant in row.grants.values())
 
     def _request_instance(self, gate: PendingGate, spec: UnitSpec) -> None:
         """Request this node's instance of a per-node unit. Usually only its providers need entries."""

@@ -355,7 +355,8 @@ class GrantPermit:
                 instance.release_unknown()
                 view.outbox.enqueue([unit])
 
-        self._proposals.put(self._job_runs.with_time(end), settled)
+        served_request = max(instance.served_request, self._last_saved(unit).served_request)
+        self._proposals.put(self._job_runs.complete(end, served_request), settled)
 
     def _stays_granted(self, instance: Instance, end: Release) -> bool:
         """Whether to put off a release that might not be committed. If it is time, begin a new attempt."""

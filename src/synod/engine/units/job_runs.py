@@ -3,6 +3,9 @@
 
 A job's gate opens only when the log records that it may begin. If its grant then ends without a release,
 the log takes the outcome as unknown (model/grants.py). If the agent stops it halfway, it has failed.
+
+A start request joins the run if this node applies it before the job's end. The release names the last such
+request, so that the log can tell whether a later one is still to be carried out.
 """
 
 from dataclasses import replace
@@ -12,7 +15,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import StampTimer
 from synod.engine.units import endings
-from synod.engine.units.instance import Instance
+from synod.engine.units.instance import Instance, RunState
 from synod.model.commands import FINISHED_NORMALLY, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.timers import NoteRun
@@ -45,14 +48,24 @@ class JobRuns:
                 view.outbox.put(StampTimer(unit=unit, at_usec=at_usec))
         if not self._is_job(unit) or grant.has_job_begun or spec is None or spec.repeats_job:
             return True
-        command = NoteRun(unit=unit, node=view.me, at_usec=self._time_usec, epoch=grant.epoch)
-        self._proposals.ensure((self, unit), command, lambda _: view.outbox.enqueue([unit]))
+        self._note_run(unit, grant, at_usec=self._time_usec)
         return False
 
+    def _note_run(self, unit: UnitName, grant: Grant, *, at_usec: int) -> None:
+        command = NoteRun(unit=unit, node=self._view.me, at_usec=at_usec, epoch=grant.epoch)
+        self._proposals.ensure((self, unit), command, lambda _: self._view.outbox.enqueue([unit]))
+
     def follow(self, instance: Instance, grant: Grant) -> None:
-        """Record that a job is at work."""
-        if grant.has_job_begun and self._view.observed(instance.unit).active == "activating":
+        """Record that a job is at work, and which start requests have joined its run."""
+        unit, seen = instance.unit, self._view.observed(instance.unit)
+        is_ahead = seen.job == "start" or (instance.state is RunState.WAITING and seen.is_gone)
+        if is_ahead and not seen.unproved and self._is_job(unit):
+            instance.serve(grant.requested)  # a short run may end before it is observed
+        if seen.active == "activating" and grant.has_job_begun:
             instance.note_work(grant.begun)
+        elif seen.active == "activating" and grant.begun and seen.job == "start":
+            # Otherwise an interruption would repeat the job for the request that has joined it.
+            self._note_run(unit, grant, at_usec=0)
 
     def cut_short(self, instance: Instance, grant: Grant) -> Release | None:
         """Describe the end of a job that was at work when it had to stop. Return None for any other unit."""
@@ -63,7 +76,10 @@ class JobRuns:
             return end
         return replace(end, ending=StopReason.FAILED, reason="it was interrupted", is_failed_oneshot=True)
 
-    def with_time(self, end: Release) -> Release:
-        """Add the time of a job's success to its release."""
-        has_succeeded = end.ending is StopReason.FINISHED and end.has_worked and self._is_job(end.unit)
-        return replace(end, succeeded_usec=self._time_usec) if has_succeeded else end
+    def complete(self, end: Release, served_request: int) -> Release:
+        """Add to a job's release the last request that its run has served, and the time of its success."""
+        if not self._is_job(end.unit):
+            return end
+        has_succeeded = end.ending is StopReason.FINISHED and end.has_worked
+        succeeded_usec = self._time_usec if has_succeeded else 0
+        return replace(end, served_request=served_request, succeeded_usec=succeeded_usec)
