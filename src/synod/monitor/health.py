@@ -67,20 +67,21 @@ def serve(stub: Stub, unit: str) -> NoReturn:
 
 def _await_start(stub: Stub, unit: str, settings: "HealthCheck | None") -> "HealthCheck | None":
     """Check a unit for as long as the agent waits for its first success, and return the later settings."""
-    begun, is_logged = now(), False
+    begun, logged = now(), ""
     while settings and "start_usec" in settings:
         ended, error, limit = _run(stub, unit, settings), "", settings["start_usec"]
         if ended is None or ended.error:
             error = _error(settings, ended) if ended else ""
         elif ended.code == 0:
             call("health-check-passed", {"unit": unit}, AGENT_SEC)
-        elif now() >= begun + limit:
-            reason = f"not passed within {format_span(Usec(limit))}: {_reason(settings, ended)}"
-            if not is_logged:
+        elif (waited := now() - begun) >= min(limit, settings["interval_usec"]):
+            when = f"within {format_span(Usec(limit))}" if waited >= limit else "yet"
+            reason = f"not passed {when}: {_reason(settings, ended)}"
+            if logged != (logged := when):
                 stub.log(ended.text.rstrip())
                 stub.log(f"<4>The health check of {unit} has {reason}")
-            report_failed_check(unit, reason, AGENT_SEC)  # without the output, which may hold a password
-            is_logged = True
+            if waited >= limit:
+                report_failed_check(unit, reason, AGENT_SEC)  # without the output, which may hold a password
         if not (error or (ended and ended.code == 0)):
             stub.receive(now() + min(max((now() - begun) // 4, PAUSE_USEC_MIN), USEC_PER_SEC))
         settings = fetch_settings(unit, error)

@@ -28,6 +28,7 @@ HealthCheck=/bin/sh -c 'expr 6 "*" 7 | sed s/^/symptom-/; exit 1'
 HealthCheckIntervalSec=1
 HealthCheckThreshold=1
 [Service]
+TimeoutStartSec=2
 ExecStart=/bin/sleep infinity
 """
 NOBODY = ("runuser", "-u", "nobody", "--")

@@ -12,6 +12,7 @@ CHECK = f"synod-health@{UNIT}.service"
 PLAIN = """[Service]
 ExecStart=/bin/sleep infinity
 Restart=always
+TimeoutStartSec=5
 [X-Synod]
 Nodes=node1 node2
 Prefer=node1:100
@@ -44,6 +45,25 @@ def test_a_check_that_is_added_to_a_running_unit_moves_it(cluster: Cluster) -> N
         assert "node1: its health check failed" in cluster.show(UNIT)["reason"]
         assert "its health check failed (exit status 1)" in cluster.journal("node1", "-u", UNIT)
         assert "checked is ill" in cluster.journal("node1", "-t", "synod-health")
+
+
+def test_a_unit_is_up_when_it_has_passed_its_check(cluster: Cluster) -> None:
+    user = (
+        f"[Service]\nExecStart=/bin/sleep infinity\n[X-Synod]\nNodes=node3\nRequires={UNIT}\nAfter={UNIT}\n"
+    )
+    with cluster.units(with_check("ls /run/ready") | {"user.service": user}):
+        try:
+            cluster.ok("node3", "synodctl", "start", "user.service")
+            cluster.wait(lambda: cluster.active(UNIT) == ["node2"], "the start has failed on node1")
+            cluster.stays(lambda: not cluster.active("user.service"), "the dependent waits", 1)
+            cluster.ok("node2", "touch", "/run/ready")
+            cluster.ok("node3", "synodctl", "start", "--wait", "user.service")
+            assert cluster.active(UNIT) == ["node2"]
+            status = cluster.run("node3", "synodctl", "status", UNIT).stdout
+            assert "not passed within 5s" in status
+            assert "cannot access '/run/ready'" in status
+        finally:
+            cluster.everywhere("rm", "-f", "/run/ready")
 
 
 def test_the_check_follows_each_run_of_its_unit(cluster: Cluster) -> None:
