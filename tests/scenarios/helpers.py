@@ -85,7 +85,7 @@ def synodctl(world: CheckedWorld, node: str, request: Request) -> Call:
     return world.wait(world.synodctl(node, request), 400 * SEC)
 
 
-def behave(world: CheckedWorld, name: str, node: str | None = None, **settings: int | None) -> None:
+def behave(world: CheckedWorld, name: str, node: str | None = None, **settings: int | str | None) -> None:
     """Set how a service behaves, on all nodes or on one node."""
     for machine in world.machines.values():
         if node in (None, machine.name):

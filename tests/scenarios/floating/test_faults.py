@@ -4,9 +4,10 @@
 import pytest
 
 from simtest.world import CheckedWorld
+from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import MembershipRefused
-from synod.engine.protocol.requests import HealthCheckFailed, StartUnits, StopUnits
+from synod.engine.protocol.requests import ConfirmOff, HealthCheckFailed, PauseAll, StartUnits, StopUnits
 from tests.scenarios.floating.groups import (
     LONG,
     VIP,
@@ -212,6 +213,73 @@ def test_an_address_in_use_is_tried_at_least_once_in_its_failure_expiry() -> Non
     world["a"].power_cut()
     behave(world, VIP, "b", failures=0)
     becomes(world, lambda: serving(world) == "b", "b serves", 21 * SEC)
+
+
+IN_USE = "192.0.2.10 is already in use on the network: 02:00:00:00:00:01 answers for it on eth0"
+
+
+def critical(world: CheckedWorld, node: str = "b") -> str:
+    return "; ".join(one.line for one in world.problems(node) if one.health is Health.CRITICAL)
+
+
+def without_agent(shape: str) -> CheckedWorld:
+    """Return a cluster in which a has the address and no agent, and the others have begun to try."""
+    world = running("abc", "a", shape, failure_expire_usec=20 * SEC)
+    behave(world, VIP, failures=1000, status_text=IN_USE, start_usec=500 * MSEC)
+    world["a"].is_agent_wanted = False
+    world["a"].kill_agent()
+    world.run(LONG)
+    return world
+
+
+@SHAPES
+def test_a_holder_without_an_agent_is_a_warning_while_its_address_answers(shape: str) -> None:
+    world = without_agent(shape)
+    for _ in range(400):  # past the time to start, and through the expiry of the fail counts
+        world.run(250 * MSEC)
+        assert (serving(world), critical(world, "b"), critical(world, "c")) == ("a", "", "")
+    lines = [one.line for one in world.problems("b")]
+    for unit in (VIP, "proxy") if shape == "group" else (VIP,):
+        assert any(f"{u(unit)} was last seen on a, and its address still answers" in one for one in lines)
+    world["a"].power_cut()
+    behave(world, VIP, failures=0)
+    becomes(world, lambda: one_of(world, "bc"), "another node serves", 22 * SEC)
+
+
+def test_an_address_that_answers_is_a_warning_also_after_the_lease_of_its_holder() -> None:
+    """Only the cluster's network is cut. The lease proves the end of exclusive units, and of no others."""
+    group = shaped("group", prefer="a:10", failure_expire_usec=20 * SEC)
+    world = started(cluster(spec("db", prefer="a:10"), *group), "a")
+    assert systemctl(world, "a", "start", "db").status == 0
+    behave(world, VIP, failures=1000, status_text=IN_USE)
+    isolate(world, "a")
+    becomes(world, lambda: where(world, "db") in ("b", "c"), "db is taken over")
+    world.run(LONG)
+    assert (serving(world), critical(world)) == ("a", "")
+
+
+@pytest.mark.parametrize("change", ["it is silent", "nobody asks", "the holder is off"])
+def test_an_address_that_is_not_known_to_answer_for_its_holder_is_critical(change: str) -> None:
+    world = without_agent("group")
+    if change == "nobody asks":
+        assert synodctl(world, "b", PauseAll(is_paused=True)).status == 0
+    else:
+        world["a"].power_cut()
+    if change == "it is silent":
+        behave(world, VIP, status_text="eth0 has no carrier")
+    elif change == "the holder is off":  # so another host has the address
+        assert synodctl(world, "b", ConfirmOff(node=A)).status == 0
+    becomes(world, lambda: f"{u(VIP)} " in critical(world), "the health is critical", 45 * SEC)
+
+
+def test_an_address_that_another_host_had_first_is_critical() -> None:
+    world = cluster(floating(VIP))
+    behave(world, VIP, failures=1000, status_text=IN_USE)
+    world.run(3 * SEC)
+    world["a"].power_cut()
+    world.run(LONG)
+    assert synodctl(world, "b", StartUnits(unit=u(VIP), is_waiting=True)).status == 1
+    assert "already in use" in critical(world)
 
 
 def test_a_stopped_agent_hands_it_over() -> None:

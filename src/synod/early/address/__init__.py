@@ -29,3 +29,6 @@ SYNOD_INTERFACE names the interface. SYNOD_PROBE_MSEC is how long to wait for a 
 has the address; 0 disables the probe. SYNOD_LINK_TIMEOUT_SEC is how long the address may be unusable.
 SYNOD_ANNOUNCE_SEC is the interval of further announcements.
 """
+
+IN_USE = "is already in use on the network"
+"""In the status of a start whose probe was answered. The health looks for it (engine/units/outages.py)."""

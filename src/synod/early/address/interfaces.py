@@ -6,6 +6,7 @@ from _socket import AF_INET
 from errno import EEXIST
 from time import monotonic, sleep
 
+from synod.early.address import IN_USE
 from synod.early.address.neighbours import Segment, show_mac
 from synod.early.address.netlink import (
     IFA_F_DADFAILED,
@@ -206,7 +207,7 @@ def take(
         if mac is not None:
             who = show_mac(mac) if any(mac) else "a neighbour with an unknown MAC address"
             raise AddressError(
-                f"{address.host} is already in use on the network: {who} answers for it on {link.name};"
+                f"{address.host} {IN_USE}: {who} answers for it on {link.name};"
                 " remove the address from that host, then start this unit again"
             )
     routed = holdings if address.family != AF_INET else [one for one in own if one.prefix < address.prefix]

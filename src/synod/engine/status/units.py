@@ -33,7 +33,10 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         states, result = _states(node, row), node.start_check.evaluate(row.unit)
         defects = _defects(node, row, states)
         stopped = _stopped_by_hand(node, row)
-        summary = surplus or stopped or _with_failures(_summary(row, result, states), row, states)
+        answering = _answering(node, row)
+        summary = (
+            surplus or stopped or answering or _with_failures(_summary(row, result, states), row, states)
+        )
         refusals = _refusals(node, row, summary)
         dangers = [*disk_rules.dangers(node.state.rows, row, node.state.nodes), *_site_outages(node, row)]
         dangers += reservations.waits(node.state.rows, row, node.state.nodes)
@@ -44,7 +47,7 @@ def describe_unit(node: Node, row: Row) -> UnitInfo:
         reason = "; ".join([summary, *late, *_limits(node, row), *notes, *_confirmations(node, row)])
         is_down = is_overdue or (is_failed(row) and "active" not in states.values())
         has_failed = refusals or is_failed(row) or _failed_nodes(row, states)
-        is_degraded = has_failed or defects or stopped or _last_seen_on(result, states)
+        is_degraded = has_failed or defects or stopped or answering or _last_seen_on(result, states)
         health: Health | None = Health.WARNING if is_degraded else Health.OK
         health = Health.CRITICAL if is_down or surplus or is_stuck or dangers else health
     else:
@@ -138,6 +141,16 @@ def _stopped_by_hand(node: Node, row: Row) -> str:
         return ""
     hint = f"start it with: systemctl start {row.unit}, or keep it down with: synodctl stop {row.unit}"
     return f"{row.unit} was stopped on each of its nodes, but its desired state is started; {hint}"
+
+
+def _answering(node: Node, row: Row) -> str:
+    """Describe a floating unit whose node has no agent, but still has the address of its group."""
+    if not (names := ", ".join(node.outages.answering(row))):
+        return ""
+    return (
+        f"{row.unit} was last seen on {names}, and its address still answers; "
+        "no agent watches it there, so the other nodes keep probing to take it over"
+    )
 
 
 def _failed_nodes(row: Row, states: States) -> list[NodeName]:

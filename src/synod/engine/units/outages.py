@@ -7,23 +7,30 @@ can keep it down. Each node measures the time by its own clock, so the rule need
 An *outage* lasts while a unit's desired state is started and no agent reports it as up. Its time to start is
 START_USEC, or the timeout that PID 1 applies to its slow job if that is longer. Until its own start begins,
 the unit also has the time of the units that it waits for, and its time begins again after each of them.
+
+A floating group is not overdue while it was last seen on a node that is not online, and its address answers
+the other nodes' attempts to take it over (docs/safety.md, 11.3).
 """
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from math import inf
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
+from synod.early.address import IN_USE
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import CheckResult, Outlook, StartCheck
+from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
 from synod.model.failures import is_batch, is_failed
 from synod.model.job_notes import JobNote
 from synod.model.rows import Row, is_stopped_by_hand
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import AUTO_RESTART
+from synod.model.unit_state import AUTO_RESTART, UP_STATES
+from synod.planner.units.floating import group_of
 
 START_USEC: Final = 60 * USEC_PER_SEC
 """The shortest time to start. It is several times the duration of an election and a placement."""
@@ -32,6 +39,8 @@ AGENT_RESTART_USEC: Final = 20 * USEC_PER_SEC
 
 A unit has this time if its node's agent or PID 1 is silent, or if it was down before this agent started.
 """
+PROBE_USEC: Final = 15 * USEC_PER_SEC
+"""How long the next attempt to take an address may take. The fail count of the last expires as it begins."""
 
 
 @dataclass(slots=True)
@@ -47,6 +56,10 @@ class _Outage:
     """Whether the unit has been without a node or on a lost node, so that it has no time to start."""
     steps: set[tuple[UnitName, str]] = field(default_factory=set)
     """The starts and stops that have renewed its time. Each counts once, because a unit may flap."""
+    last_seen_on: list[NodeName] = field(default_factory=list)
+    """For a floating unit: the nodes that have last reported it as up, and are not proved to be off."""
+    answers_until: float = 0
+    """For a floating address: until when the last probe counts as answered."""
 
 
 class Outages:
@@ -123,6 +136,29 @@ class Outages:
         if row.fail_counts and not row.grants and not outage.is_fault:
             outage.is_fault = _is_blocked(self._start_check.evaluate(row.unit))
         outage.is_fault = outage.is_fault or is_lost
+        if row.is_floating:
+            self._follow_holder(row, outage)
+
+    def _follow_holder(self, row: Row, outage: _Outage) -> None:
+        outage.last_seen_on = [
+            name
+            for name, state in row.observed.items()
+            if state in UP_STATES or (state == UNHEARD and name in outage.last_seen_on)
+        ]
+        if reasons := [row.fail_counts[name].reason for name in self._online(row.fail_counts)]:
+            outage.answers_until = inf if any(IN_USE in reason for reason in reasons) else 0
+        else:
+            outage.answers_until = min(outage.answers_until, self._view.now + PROBE_USEC)
+
+    def answering(self, row: Row) -> list[NodeName]:
+        """List the absent nodes that seem to run a floating unit, as an address of its group answers."""
+        seen_on = self._outage(row.unit).last_seen_on
+        absent = [name for name in seen_on if name in row.observed and not self._online([name])]
+        if not absent or row.is_paused:  # during a pause no node probes, and no fail count expires
+            return []
+        group = map(self._outage, group_of(self._view.state, row.unit))
+        found = {name for one in group if self._view.now < one.answers_until for name in one.last_seen_on}
+        return sorted(found.intersection(absent))
 
     def _renew(self, units: Iterable[UnitName], step: tuple[UnitName, str]) -> None:
         for outage in map(self._outages.get, units):
@@ -184,7 +220,7 @@ class Outages:
         """Whether a unit should be up, and is not, past its time to start. ``result`` is its outlook."""
         if not self._is_down(row) or self._is_at_rest(row) or self._is_working(row):
             return False
-        if self._is_kept_down(row.unit):
+        if self._is_kept_down(row.unit) or self.answering(row):
             return False
         outage = self._outage(row.unit)
         if outage.is_fault or _is_blocked(result):

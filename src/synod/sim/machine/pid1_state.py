@@ -107,6 +107,7 @@ class Unit:
             sub=self.sub,
             job=job,
             result=self.result,
+            status_text=self.behaviour.status_text if self.active == "failed" else "",
             is_populated=self.is_populated,
             was_skipped=self.was_skipped,
             has_worked=self.has_worked,

@@ -74,6 +74,8 @@ class Behaviour:
     """The number of further stops that the service survives."""
     failures: int = 0
     """The number of further starts that fail."""
+    status_text: str = ""
+    """The StatusText that it leaves when it fails."""
     is_unclean: bool = False
     """Whether a stop leaves the unit failed, as after exit status 143 or a killed ExecStartPre=."""
     has_stop_command: bool = False
