@@ -75,9 +75,8 @@ from synod.engine.units.disks import LocalDisks
 from synod.engine.units.elections import Elections
 from synod.engine.units.exclusive import GrantPermit
 from synod.engine.units.fail_counts import FailCounts
-from synod.engine.units.first_checks import FirstChecks
 from synod.engine.units.gates import Gates
-from synod.engine.units.health import HealthFailures
+from synod.engine.units.health import FirstChecks, HealthFailures
 from synod.engine.units.job_notes import JobNotes
 from synod.engine.units.late import LateInstances
 from synod.engine.units.life_cycle import LifeCycle

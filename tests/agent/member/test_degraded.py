@@ -2,13 +2,17 @@
 """An agent in degraded mode starts no exclusive unit, and stops those that run under an armed watchdog."""
 
 import asyncio
+import json
 import os
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from synod.agent.api.dispatch import Dispatcher
+from synod.agent.local.control_socket import Client
 from synod.agent.local.jobs import JobRunner
 from synod.agent.member.degraded import DegradedMode
 from synod.base.errors import RefusedError
@@ -23,8 +27,9 @@ from synod.loop.clock import now
 from synod.model.local_locks import LocalLock
 from synod.model.locks import LockRequest
 from synod.model.saved_state import SavedDeadline, SavedExclusiveRun, SavedPerNodeRun
-from synod.model.spec import UnitSpec
+from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import LocalUnit, deadline_of, unclear
+from tests.agent.api.test_waiters import Connection
 
 DB, OLD, ALL = (UnitName(f"{name}.service") for name in ("db", "old", "all"))
 
@@ -254,4 +259,63 @@ async def test_a_floating_unit_that_is_not_bound_outlasts_a_skipped_unit(
     degraded_mode.feed(SpecsLoaded(specs=(follower, UnitSpec(unit=ALL, instances=None)), units=()))
     pid1.units[ALL] = followed
     await degraded_mode.yield_floating()
+    assert pid1.said == [(DB, False)] * is_stopped
+
+
+class Agent:
+    """An agent in degraded mode, as synod-health@ reaches it."""
+
+    member = None
+
+    def __init__(self, degraded_mode: DegradedMode) -> None:
+        self.degraded_mode = degraded_mode
+        self.annotations = self.health_checks = self
+        self.jobs, self.gated = self, None
+
+    async def begun(self) -> None:
+        pass
+
+    async def settings(self, unit: UnitName, **_: bool) -> dict[str, object]:
+        return {"argv": ["check", unit]}
+
+    async def call(self, method: str, **params: object) -> dict[str, Any]:
+        replies: list[dict[str, Any]] = []
+
+        class Recorder(Connection):
+            def write(self, data: bytes) -> int:
+                replies.append(json.loads(data))
+                return len(data)
+
+        client = Client(1, Recorder())
+        client.is_waiter = False
+        await Dispatcher(self).ask(client, method, params)
+        return replies[-1]
+
+
+async def test_health_checks_keep_running(files: GateFiles, tmp_path: Path) -> None:
+    degraded_mode, _ = stand_by(files, tmp_path, None)
+    reply = await Agent(degraded_mode).call("health-check", unit=ALL)
+    assert reply.get("data") == {"argv": ["check", ALL]}
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_stopped"),
+    [
+        ({}, True),
+        ({"when_failed": Reaction.STOP}, True),
+        ({"when_failed": Reaction.IGNORE}, False),
+        ({"is_managed": False}, False),
+        ({"health_check": ""}, False),  # the report of another monitor
+    ],
+)
+async def test_a_unit_that_fails_its_health_check_loses_its_floating_follower(
+    files: GateFiles, tmp_path: Path, keys: dict[str, Any], is_stopped: bool
+) -> None:
+    degraded_mode, pid1 = stand_by(files, tmp_path, None)
+    follower = UnitSpec(unit=DB, instances=None, is_floating=True, colocate_with=(ALL,))
+    checked = UnitSpec(unit=ALL, instances=None, **{"health_check": "check"} | keys)
+    degraded_mode.feed(SpecsLoaded(specs=(follower, checked), units=()))
+    for _ in range(2):
+        await Agent(degraded_mode).call("health-check-failed", unit=ALL, reason="exit status 7")
+        await degraded_mode.yield_floating()
     assert pid1.said == [(DB, False)] * is_stopped

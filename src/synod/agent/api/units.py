@@ -186,9 +186,13 @@ async def adopt(call: Call, params: AdoptParams) -> Pending[None]:
 # For the programs in libexec/
 
 
-@serves(methods.HEALTH_CHECK)
+@serves(methods.HEALTH_CHECK, in_degraded_mode=True)
 async def health_check(call: Call, params: CheckParams) -> HealthCheck | None:
     """Note whether a unit's check can be executed. Return its settings, from this node's own annotation."""
+    if call.agent.degraded_mode is not None:
+        return await call.agent.annotations.health_checks.settings(
+            UnitName(params["unit"]), is_starting=False
+        )
     unit, error = await _introduced(call, params), params.get("error", "")[:REFUSAL_LENGTH_MAX]
     view = call.member.node.view
     if error != view.row(unit).job_notes.get(view.me, JobNote()).check_error or unit in view.unproven:
@@ -196,9 +200,12 @@ async def health_check(call: Call, params: CheckParams) -> HealthCheck | None:
     return await call.agent.annotations.health_checks.settings(unit, is_starting=unit in view.unproven)
 
 
-@serves(methods.HEALTH_CHECK_FAILED)
-async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[None]:
-    """Have the engine recover a unit."""
+@serves(methods.HEALTH_CHECK_FAILED, in_degraded_mode=True)
+async def health_check_failed(call: Call, params: FailedCheckParams) -> Pending[None] | None:
+    """Have the engine recover a unit, or degraded mode give up its addresses."""
+    if call.agent.degraded_mode is not None:
+        call.agent.degraded_mode.failed_checks.add(UnitName(params["unit"]))
+        return None
     unit = await _introduced(call, params)
     return call.submit(requests.HealthCheckFailed(unit=unit, reason=params["reason"][:80]))
 

@@ -14,7 +14,8 @@ Invariant 2: if the watchdog is armed, exclusive units are stopped in order befo
     shortly before the deadline, and the watchdog stays armed if a required stop command has not succeeded.
     The holders of enforced locks count as exclusive units. Anchored units do not need the lease.
 Invariant 3: the units of expiring tickets always stop in that way, because nothing renews their leases.
-Invariant 4: between the attempts to leave this mode, floating units that have lost a provider are stopped.
+Invariant 4: between the attempts to leave this mode, floating units are stopped if they have lost a
+    provider or a check has failed. Other units are left to the engine, which knows of a pause.
 """
 
 import asyncio
@@ -51,7 +52,7 @@ from synod.loop.clock import now
 from synod.model.local_locks import LockRefusal, LockState
 from synod.model.locks import LockRequest, leave_obstacle
 from synod.model.saved_state import SavedExclusiveRun, SavedPerNodeRun, SavedState, anchors_in, deadlines_in
-from synod.model.spec import UnitSpec
+from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import deadline_of, is_mount, mount_users_of
 
 STOP_SEC: Final = 300.0
@@ -90,6 +91,9 @@ class DegradedMode:
         self._jobs = jobs
         self._exclusive: dict[UnitName, bool] = {}
         self._floating: dict[UnitName, UnitSpec] = {}
+        self._checked: set[UnitName] = set()
+        self.failed_checks: set[UnitName] = set()
+        """The units that synod-health@ has reported since the last yield_floating()."""
         self._incomplete: dict[UnitName, UnitName] = {}
         """The units and parts whose stop is not proved, each with its unit."""
         self._has_read = asyncio.Event()
@@ -101,6 +105,10 @@ class DegradedMode:
         if isinstance(event, SpecsLoaded):
             self._exclusive = {spec.unit: spec.is_exclusive for spec in event.specs}
             self._floating = {spec.unit: spec for spec in event.specs if spec.is_floating}
+            obeying = (
+                one for one in event.specs if one.is_managed and one.when_failed is not Reaction.IGNORE
+            )
+            self._checked = {spec.unit for spec in obeying if spec.health_check}
             self._has_read.set()
 
     def answer(self, client: Client, verb: str) -> None:
@@ -130,9 +138,12 @@ class DegradedMode:
 
         An address would otherwise stay without its service, and no other node could add it.
         """
+        failed, self.failed_checks = self.failed_checks & self._checked, set()
         for unit, spec in self._floating.items():
-            if (await self._jobs.read(unit)).is_up and await self._has_lost_provider(spec):
-                _logger.warning("Stopping '%s': a unit that it follows has ended.", unit)
+            is_sick = not failed.isdisjoint((unit, *spec.colocate_with))
+            if (await self._jobs.read(unit)).is_up and (is_sick or await self._has_lost_provider(spec)):
+                cause = "a health check has failed" if is_sick else "a unit that it follows has ended"
+                _logger.warning("Stopping '%s': %s.", unit, cause)
                 with suppress(SynodError):  # the next call tries again
                     self._gate_files.remove_grant(unit)
                     await self._manager.stop_unit(unit, urgent=True)

@@ -13,7 +13,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 - gates: the files in /run/synod/grant that let PID 1 start a unit, and start locks.
 - reporter, registration, annotations, observations: report this node, its annotations and its units.
 - on_exit: reports exits for OnFailure= and OnSuccess=.
-- first_checks, health: an instance is up when it has passed its check, and fails with it.
+- health: an instance is up when it has passed its check, and fails with it.
 - node_checks: the results of NodeCheck=.
 - outages, job_notes: whether a unit is down past its time to start; slow and refused jobs.
 - timers, job_runs: make up for the missed run of a timer; keep a job from running twice.

@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Turns a failed health check into a failure of its unit (HealthCheck= in synod-unit(5)).
+"""An instance with HealthCheck= is up when it has passed a check, and fails with it (synod-unit(5)).
+
+Until then it is *unproven*: PID 1 and the life cycle see it running, but it is not exported, and the log has
+it as activating. The monitor measures that time, and reports a failure at its end (monitor/health.py). A
+check that does not run holds nothing up, so that a mistyped command stops no service.
 
 synod-health@ repeats its report for as long as the check fails. So a report that cannot be acted on now is
 only shown in the unit's health (job_notes.py), and nothing is saved for the next agent.
@@ -10,18 +14,104 @@ Invariants:
 2. It stops no unit that the cluster could not start again because of a pause or a missing quorum.
 """
 
+from functools import partial
+from typing import Final
+
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
+from synod.engine.dependencies.health_waits import SPARE_USEC
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import HealthCheckFailed
 from synod.engine.units.job_notes import JobNotes
 from synod.engine.units.life_cycle import LifeCycle
+from synod.engine.units.observations import Observations
 from synod.engine.units.on_exit import ExitReporter
 from synod.model.commands import AlarmKind
 from synod.model.spec import Reaction, UnitSpec
+from synod.model.unit_state import UP_STATES, LocalUnit
+
+HEAD_START_USEC: Final = Usec(10 * USEC_PER_SEC)
+"""How long an address waits for a preferred instance while another is up. Prefer= must not be a race."""
+
+
+class FirstChecks:
+    """Owns ``view.unproven``."""
+
+    def __init__(self, view: NodeView, observations: Observations) -> None:
+        self._view = view
+        self._observations = observations
+        self._unproven: Final[dict[UnitName, Usec]] = view.unit_table()
+        view.share_unproven(self._unproven)
+        self._inherited: Final[dict[UnitName, None]] = view.unit_table()
+        """The units that were up before this agent, which has yet to look them up in the log."""
+
+    def observe(self, seen: LocalUnit) -> None:
+        """Take the state of a unit, before the view does."""
+        view, unit = self._view, seen.unit
+        if seen.is_unclear or not self._is_checked(unit):
+            return
+        before = view.observed(unit)
+        if seen.active not in UP_STATES:
+            self._forget(unit)
+        elif unit not in view.observed_units or before.is_unclear:
+            self._inherited[unit] = None
+        elif (
+            before.active not in UP_STATES
+            or before.restarts != seen.restarts
+            or _has_restarted(before, seen)
+        ):
+            self._await_word(unit)
+
+    def reconcile(self, unit: UnitName) -> None:
+        """Follow the log, which must be current."""
+        if unit in self._inherited:
+            del self._inherited[unit]
+            if self._view.row(unit).observed.get(self._view.me) == "activating":
+                self._await_word(unit, is_asleep=True)
+                self._observations.unit_seen(unit)
+        if unit in self._unproven and not self._is_checked(unit):
+            self.end(unit)
+
+    def heard(self, unit: UnitName, error: str) -> None:
+        """Record that the monitor is about to run a check, or why it cannot."""
+        if unit in self._unproven:
+            (self.end if error else self._await_word)(unit)
+
+    def end(self, unit: UnitName) -> None:
+        """Let an instance count as up."""
+        if unit in self._unproven:
+            self._forget(unit)
+            self._observations.unit_seen(unit)
+            self._view.outbox.enqueue([unit])
+
+    def _is_checked(self, unit: UnitName) -> bool:
+        """Whether a failed check would stop the unit."""
+        spec = self._view.specs.get(unit)
+        if spec is None or not (spec.health_check and spec.has_checks_on) or spec.node_check:
+            return False
+        return spec.when_failed is not Reaction.IGNORE and not self._view.row(unit).is_left_alone
+
+    def _await_word(self, unit: UnitName, *, is_asleep: bool = False) -> None:
+        """Wait for the monitor. With ``is_asleep``, it may not ask again before an interval has passed."""
+        view = self._view
+        if (spec := view.specs.get(unit)) is not None:
+            self._unproven.setdefault(unit, Usec(view.now + HEAD_START_USEC))
+            silence = SPARE_USEC + spec.health_timeout_usec + (spec.health_interval_usec if is_asleep else 0)
+            view.timers.set((self, unit), Usec(view.now + silence), partial(self.end, unit))
+
+    def _forget(self, unit: UnitName) -> None:
+        self._unproven.pop(unit, None)
+        self._inherited.pop(unit, None)
+        self._view.timers.set((self, unit), None)
+
+
+def _has_restarted(before: LocalUnit, seen: LocalUnit) -> bool:
+    """Whether a restart was too fast to show the unit down."""
+    return before.job == "restart" and seen.jobs_done != before.jobs_done
 
 
 class HealthFailures:
