@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The equivalents of synod-quorum(7). The name of each test begins with corosync's option."""
+"""The equivalents of synod-corosync(7). The name of each test begins with corosync's option."""
 
 import re
 from itertools import combinations
@@ -41,7 +41,8 @@ def winner(world: CheckedWorld, *sides: str) -> str:
 
 
 def test_each_equivalent_on_the_page_has_a_test() -> None:
-    page = (ROOT / "man/synod-quorum.7.rst").read_text().partition("\nVOTEQUORUM\n")[2]
+    text = (ROOT / "man/synod-corosync.7.rst").read_text()
+    page = text.partition("\nVOTEQUORUM\n")[2].partition("\nLIBRARIES\n")[0]
     entries = re.findall(r"^([a-z][\w: ]+).*\n    (?!None)", page, re.MULTILINE)
     assert len(entries) > 10
     for entry in entries:
