@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Translates corosync.conf: the token timeout, the links, and the settings of the quorum.
 
-Source: corosync.conf(5), votequorum(5) and corosync-qdevice(8). synod-quorum(7) has the equivalents.
+Source: corosync.conf(5), votequorum(5) and corosync-qdevice(8). synod-corosync(7) has the equivalents.
 """
 
 import re
@@ -36,7 +36,7 @@ _SILENT: Final = re.compile(
 )
 """The settings that are translated, or that Synod does not need."""
 _HINTS: Final = {
-    r"quorum\..*|.*\.quorum_votes": "see synod-quorum(7)",
+    r"quorum\..*|.*\.quorum_votes": "see synod-corosync(7)",
     r"totem\.(interface\..*|link_mode|rrp_.*)": "see NETWORK LINKS in synod(7)",
     r"totem\..*": "all times of the membership follow from LeaseSec=",
 }
