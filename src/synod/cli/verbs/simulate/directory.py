@@ -37,6 +37,7 @@ from synod.model.files.names import is_quadlet, stem_of
 from synod.model.ocf_rules import score_attribute
 from synod.model.rows import NodeRow
 from synod.model.spec import UnitSpec
+from synod.model.unit_state import may_have_disk
 from synod.sim.predict.model import PROMOTION_SCORE, ClusterModel, new_cluster
 
 NODES_MIN: Final = 3
@@ -91,6 +92,7 @@ def read_directory(
     model = replace(model, data=dict(_local_data(units)))
     assumptions = {
         "A directory that no mount unit covers is on each node's own disk.": bool(model.data),
+        "Shared disks have persistent reservations.": any(may_have_disk(spec.unit) for spec in specs),
         "The tickets that units need are granted.": bool(model.state.tickets),
         "Checks of nodes pass, unless --attribute sets them to 0.": any(
             spec.node_check and spec.health_check for spec in specs
