@@ -11,7 +11,7 @@ A violation's message begins with the name of its invariant. The numbered invari
   node ever finds that its checksum differs from that of the others (engine/cluster/replica.py).
 - I6: a committed entry is never lost or replaced.
 - I7: an entry is committed only when it is durable on a majority of the voters.
-- I8: no unit starts without its providers, or outlives a BindsTo= provider for long.
+- I8: no unit starts without its earlier providers, or outlives a BindsTo= provider for long.
 - I9: no unit stays on a node that a unit of its ColocateWith= has left.
 - I10: no healthy machine is fenced or reset.
 - I11: a floating unit gets a second instance only after a fault.

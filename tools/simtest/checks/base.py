@@ -20,6 +20,7 @@ from synod.model.commands import NodeState
 from synod.model.encoding import decode_command
 from synod.model.placement import Share
 from synod.model.spec import UnitSpec
+from synod.model.spec_index import closure
 from synod.model.state import ClusterState
 from synod.model.unit_state import DOWN_STATES, hold_of, is_mount, may_have_disk
 from synod.sim.clock import Clock
@@ -118,7 +119,8 @@ class CopiesChecker(Checker):
 class OrderChecker(Checker):
     """I3: a dependent runs only between its provider's start and stop, on whichever nodes they run.
 
-    I8: with or without After=, no unit starts without the providers that it requires or is bound to.
+    I8: with or without After=, no unit starts without the providers that it requires or is bound to,
+    except for a unit of Requires= that waits for it.
     """
 
     def __init__(self, machines: Machines, clock: Clock) -> None:
@@ -196,6 +198,7 @@ class OrderChecker(Checker):
         for provider in spec.needed:
             is_up = has_share(self._machines, spec, provider)
             is_up = is_up or (provider in spec.requires and self._is_over(provider))
+            is_up = is_up or _waits_for_dependent(machine.specs, spec, provider)
             if not is_up and not self._may_be_unknown(machine, provider):
                 code, meant = "I3" if provider in spec.after else "I8", spec.share_of(provider) or provider
                 raise ViolationError(
@@ -318,6 +321,17 @@ class OrderChecker(Checker):
             or self._lost.get((node, name), -NEWS_USEC) + NEWS_USEC > self._clock.now
             for node, name in others
         )
+
+
+def _waits_for_dependent(specs: Mapping[UnitName, UnitSpec], spec: UnitSpec, provider: UnitName) -> bool:
+    """Whether a unit has only Requires= on a provider that cannot start before it."""
+
+    def awaited(name: UnitName) -> tuple[UnitName, ...]:
+        own = specs.get(name, UnitSpec(unit=name))
+        return (*own.after, *own.needed, *(one.unit for one in specs.values() if name in one.before))
+
+    is_strict = spec.is_floating or provider in (*spec.after, *spec.binds_to, *spec.requisite)
+    return not is_strict and spec.unit in closure([provider], awaited)
 
 
 def _has_survived_stop(machine: Machine, unit: UnitName) -> bool:

@@ -17,6 +17,7 @@ from synod.config.load import LoadedUnit
 from synod.config.verify import graph
 from synod.config.verify.view import View, at_mention
 from synod.early.gating import is_own_unit
+from synod.model.spec_index import closure
 
 _NEEDS: Final = {
     "Requires": "requires-without-after",
@@ -36,7 +37,10 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
         key, name = mention.key, mention.value
         if key in UNIT_KEYS and seen.setdefault(name, mention) is mention:
             yield from _target(view, unit, mention)
-        if key in _NEEDS and name not in ordered:
+        is_later = view.says(name, ["After"], annotation.unit) or view.says(
+            annotation.unit, ["Before"], name
+        )
+        if key in _NEEDS and name not in ordered and not (key == "Requires" and is_later):
             message = f"{key}={name} has no matching After="
             yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
 
@@ -108,12 +112,23 @@ def _context(edges: Iterable[graph.Edge]) -> list[graph.Edge]:
 def _waits(view: View) -> list[graph.Edge]:
     """List what the gates wait for. A cycle of orderings alone is reported as such.
 
-    Unlike PID 1, a gate waits for a required unit even without After=. And a floating unit is elected only
-    on a node where the per-node units of its ColocateWith= are up.
+    Unlike PID 1, a gate waits for a required unit even without After=, unless that is a later provider
+    (engine/dependencies/graph.py). And a floating unit is elected only on a node where the per-node units of
+    its ColocateWith= are up.
     """
     orders = _context([*_edges(view, "After"), *map(_turned, _edges(view, "Before"))])
     known = {(edge.later, edge.earlier) for edge in orders}
-    needs = _edges(view, *_NEEDS)
+    awaited: dict[UnitName, list[UnitName]] = {}
+    for edge in (*orders, *_edges(view, *_NEEDS)):
+        awaited.setdefault(UnitName(edge.later), []).append(UnitName(edge.earlier))
+    needs = _edges(view, "BindsTo", "Requisite")
+    for edge in (one for one in _edges(view, "Requires") if (one.later, one.earlier) not in known):
+        own, behind = (
+            view.spec(edge.later),
+            closure([UnitName(edge.earlier)], lambda one: awaited.get(one, ())),
+        )
+        if edge.later not in behind or (own is not None and own.is_floating):
+            needs.append(edge)
     for edge in _edges(view, "ColocateWith"):
         own, other = view.spec(edge.later), view.spec(edge.earlier)
         if own is not None and own.is_floating and other is not None and not other.is_placed:

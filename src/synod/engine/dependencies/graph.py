@@ -14,6 +14,9 @@ The graph imposes four kinds of rules:
   of the provider does not wait for the dependent. Instead, that of the dependent waits for the provider.
 - Start order. A start waits for the stop of any unit that is ordered before or after the starting unit. This
   is decided from the log alone.
+
+A *later provider* is a unit of Requires= that itself waits for its dependent. As in systemd, the dependent
+then starts first, and stops as if it had StopAfter=.
 """
 
 from collections.abc import Iterable
@@ -28,6 +31,7 @@ from synod.model.alarms import ALARMS_MAX
 from synod.model.commands import Desired, NodeState
 from synod.model.obstacles import ANNOTATION
 from synod.model.rows import NodeRow, Row, may_run
+from synod.model.spec_index import closure
 from synod.model.tickets import is_replaced_by
 from synod.model.transaction import is_reached_by_stop
 from synod.model.unit_state import DOWN_JOBS, MOVING_STATES, UP_STATES
@@ -75,6 +79,23 @@ def all_dependencies(view: NodeView, unit: UnitName) -> dict[UnitName, None]:
     return found
 
 
+def is_later_provider(view: NodeView, unit: UnitName, provider: UnitName) -> bool:
+    """Whether a provider waits for a unit that names it only in Requires=, and is not ordered after it."""
+    edges, spec = view.state.edges, view.row(unit).spec
+    if spec is None or spec.is_floating or provider in edges.after.get(unit, ()):
+        return False
+    is_awaited = unit in edges.before or unit in edges.needed_by
+    if not is_awaited or provider not in spec.requires or provider in (*spec.binds_to, *spec.requisite):
+        return False
+
+    def awaited(name: UnitName) -> tuple[UnitName, ...]:
+        other = view.row(name).spec
+        return (*edges.after.get(name, ()), *(other.needed if other is not None else ()))
+
+    is_in_cycle = unit in closure([provider], awaited)
+    return is_in_cycle and provider not in closure([unit], lambda name: edges.after.get(name, ()))
+
+
 def starts_after_follower(view: NodeView, unit: UnitName) -> bool:
     """Whether a per-node unit waits for a unit that is placed only beside one of its instances."""
     if unit not in view.state.edges.followed_by or view.is_exclusive(unit) or view.is_floating(unit):
@@ -115,9 +136,16 @@ def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provid
 
 
 def stop_after(view: NodeView, unit: UnitName) -> tuple[UnitName, ...]:
-    """Return the StopAfter= of a unit's adopted annotation."""
+    """Return the StopAfter= of a unit's adopted annotation, and its later providers."""
+    if (spec := view.row(unit).spec) is None:
+        return ()
+    return (*spec.stop_after, *(name for name in spec.requires if is_later_provider(view, unit, name)))
+
+
+def stops_after(view: NodeView, unit: UnitName, other: UnitName) -> bool:
+    """Whether stop_after() has ``other``. This is faster for a unit with hundreds of providers."""
     spec = view.row(unit).spec
-    return spec.stop_after if spec is not None else ()
+    return spec is not None and (other in spec.stop_after or is_later_provider(view, unit, other))
 
 
 def ordered_after(view: NodeView, unit: UnitName) -> list[UnitName]:
@@ -134,7 +162,7 @@ def ordered_after(view: NodeView, unit: UnitName) -> list[UnitName]:
 
 def _stopping_first(view: NodeView, unit: UnitName, later: Iterable[UnitName]) -> list[UnitName]:
     """Apply StopAfter= to the units that would stop before a unit without that key."""
-    return [*(name for name in later if unit not in stop_after(view, name)), *stop_after(view, unit)]
+    return [*(name for name in later if not stops_after(view, name, unit)), *stop_after(view, unit)]
 
 
 def _waits_for(view: NodeView, unit: UnitName, other: UnitName) -> bool:

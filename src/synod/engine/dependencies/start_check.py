@@ -23,7 +23,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.engine.dependencies.conflicts import conflicting_unit, why_not_down
 from synod.engine.dependencies.eligibility import Eligibility
-from synod.engine.dependencies.graph import all_dependencies, pending_stop
+from synod.engine.dependencies.graph import all_dependencies, is_later_provider, pending_stop
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCauses
@@ -198,7 +198,7 @@ class StartCheck:
 
         needed, missed = spec.needed, self._last_missing.pop(unit, NO_UNIT)
         for name in (missed, *needed) if missed in needed else needed:
-            if not serves(name) and not self._has_completed(name, spec):
+            if not (serves(name) or self._has_completed(name, spec) or self._comes_later(name, unit)):
                 self._last_missing[unit] = name
                 return False
         if spec.requires_any and not any(map(serves, spec.requires_any)):
@@ -265,6 +265,11 @@ class StartCheck:
             return False
         done = [node for node in row.oneshot_results if row.is_done_on(node)]
         return row.failure is not None or self._readiness.suffice(done, name, spec)
+
+    def _comes_later(self, provider: UnitName, unit: UnitName) -> bool:
+        """Whether a provider that waits for the unit is expected to start after it."""
+        is_later = is_later_provider(self._view, unit, provider) and not self._readiness.is_up(provider)
+        return is_later and self._expects_instance(provider, given=(unit,))
 
     def pending(self, unit: UnitName, likely: UnitName = NO_UNIT) -> UnitName | None:
         """Return a starting unit that this unit is ordered after, or None. ``likely`` is checked first."""
@@ -334,10 +339,10 @@ class StartCheck:
         """Whether a unit is not up and may come up without a new request."""
         return not self._readiness.is_up(unit) and self._expects_instance(unit)
 
-    def _expects_instance(self, unit: UnitName) -> bool:
-        """Whether an instance that is not up may come up without a new request."""
+    def _expects_instance(self, unit: UnitName, *, given: tuple[UnitName, ...] = ()) -> bool:
+        """Whether an instance that is not up may come up without a new request, if the ``given`` do."""
         row, holders = self._view.row(unit), self._readiness.holders(unit)
-        if not row.is_due or self.has_propagated_stop(unit) or self._is_unsatisfiable(unit):
+        if not row.is_due or self.has_propagated_stop(unit) or self._is_unsatisfiable(unit, given):
             return False
         return self._may_add_instance(row, holders)
 
@@ -503,6 +508,8 @@ class StartCheck:
         spec = self._view.spec(unit)
         waiting: CheckResult | None = None
         for name in self._open_needs(spec) if spec is not None else ():
+            if self._comes_later(name, unit):
+                continue
             result = self._evaluate_provider(name, path)
             if result.outlook is Outlook.UNSATISFIABLE:
                 return CheckResult(

@@ -49,6 +49,7 @@ from synod.engine.dependencies.graph import (
     propagated_stops,
     reachable_hosts,
     stop_after,
+    stops_after,
 )
 from synod.engine.dependencies.mirror_stops import MirrorStops
 from synod.engine.dependencies.readiness import Readiness
@@ -288,7 +289,7 @@ class StopBarriers:
             name
             for name in self._view.state.edges.before.get(unit, {})
             if name not in propagated
-            and unit not in stop_after(self._view, name)
+            and not stops_after(self._view, name, unit)
             and (self._view.row(name).desired is Desired.STOPPED or self._is_restarted_by(unit, name))
         ]
         return [*propagated, *later]
@@ -392,7 +393,7 @@ class StopBarriers:
                 continue
             if self._is_stopping_first(name, message.unit) or self._has_alternative(name, message.unit):
                 continue
-            if message.unit in stop_after(view, name):
+            if stops_after(view, name, message.unit):
                 self.stop_with(name, message.unit)
                 self._unawaited[name] = None
             elif self._comes_back(served, name):
@@ -505,7 +506,7 @@ class StopBarriers:
         """Whether a barrier waits for a local unit of its ``ordered_after``."""
         view, observed, grant = self._view, self._view.observed(unit), self._view.grant(unit)
         is_stopping = is_about_to_stop(view, unit, served.begun)
-        if unit not in stop_after(view, served.unit) or observed.is_still:
+        if not stops_after(view, served.unit, unit) or observed.is_still:
             return is_stopping
         if observed.active == "deactivating" or self.is_awaited(unit):
             served.progressed_at = view.now
@@ -533,7 +534,7 @@ class StopBarriers:
         observed = self._view.observed(unit)
         if observed.is_down and not observed.is_populated and observed.job in ("", "start"):
             return False
-        if provider in stop_after(self._view, unit):
+        if stops_after(self._view, unit, provider):
             return False
         if unit in propagated_stops(self._view, provider):
             is_later = unit in self._view.state.edges.before.get(provider, {})

@@ -224,7 +224,7 @@ def test_units_that_would_wait_for_each_other_are_not_installed(
 ) -> None:
     texts = {
         "db.service": "[X-Synod]\nAfter=web.service\n",
-        "web.service": "[X-Synod]\nRequires=db.service\n",
+        "web.service": "[X-Synod]\nBindsTo=db.service\n",
     }
     agent.answers(answer())
     ran = synodctl("apply", *(write(root, name, text) for name, text in texts.items()))
