@@ -29,7 +29,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges, SpecIndex
 from synod.model.transaction import PROVIDERS_LEVEL, Transaction, stopping_cause
-from synod.model.unit_recovery import counted, eligible_nodes
+from synod.model.unit_recovery import counted, eligible_nodes, of_jobs
 from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 _ABSENT: Final = (None, UNHEARD, *DOWN_STATES)
@@ -179,9 +179,8 @@ class Providers:
         """Exclude the node on which a batch unit has failed, or begin again with all nodes."""
         if batch.failure is not None and self.untried_nodes(user, batch):
             node = batch.failure.node
-            batch.fail_counts[node] = counted(
-                batch.fail_counts.get(node), batch.failure.reason, rules_out_node=True
-            )
+            before = None if node in of_jobs(batch) else batch.fail_counts.get(node)  # it has this failure
+            batch.fail_counts[node] = counted(before, batch.failure.reason, rules_out_node=True)
         else:
             batch.fail_counts = {}
 

@@ -130,11 +130,13 @@ class FailCount:
     """The number of pauses after which the node was tried again. It sets the length of the next pause."""
     may_retry: bool = field(default=False, metadata={SINCE: 2})
     """Whether a pause has ended since the last failure, so that the node gets one more attempt."""
+    is_of_job: bool = field(default=False, metadata={SINCE: 3})
+    """Whether the failures are a job's. They outlast a start request, and only lower the node's score."""
 
     def has_reached(self, limit: int) -> bool:
         """Whether these failures exclude the node at present, with this FailureLimit=."""
         is_reached = self.is_first_start or self.rules_out_node or 0 < limit <= self.count
-        return is_reached and not self.may_retry
+        return is_reached and not (self.may_retry or self.is_of_job)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -19,6 +19,7 @@ from synod.model.commands import Desired, StopReason
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges
+from synod.model.unit_recovery import of_jobs
 from synod.model.unit_state import UP_STATES
 
 Rows = Mapping[UnitName, Row]
@@ -236,7 +237,7 @@ class Transaction:
             row.may_be_pulled_in |= self.level >= PROVIDERS_LEVEL and row.desired is not Desired.STOPPED
             row.has_been_up = row.has_been_up and row.is_wanted and bool(row.grants)
             row.desired, row.revision, row.failure = Desired.STARTED, self._index, None
-            row.fail_counts, row.kept, row.stopped_with, row.causes = {}, None, {}, self._causes
+            row.fail_counts, row.kept, row.stopped_with, row.causes = of_jobs(row), None, {}, self._causes
             row.awaited, row.stopped_on = None, ()
             if row.is_per_node:
                 row.forget_ends()

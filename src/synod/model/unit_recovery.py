@@ -8,7 +8,7 @@ units. Each node applies them to its own other instances (engine/units/retries.p
 Invariant 1: a unit is restarted in place only if it has been up since its start request, or if another unit
     upholds it. Before that, each available node gets one attempt, as with Pacemaker's
     start-failure-is-fatal. A oneshot without RemainAfterExit= gets a single attempt in the whole cluster,
-    unless a dependent waits for it (providers.py).
+    unless a dependent waits for it (providers.py). Its next start request prefers the other nodes.
 Invariant 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count
     expires (FailureExpireSec=, on the leader's clock), a start request resets it, or a retry is due.
 Invariant 3: a unit that must stay active, or is upheld, is never abandoned. While it lacks a node, the
@@ -45,6 +45,8 @@ FAILBACK_LEVEL: Final = 2
 """The feature level from which all scores of a group count for Failback=yes, and not only Prefer=."""
 RETRY_LEVEL: Final = 2
 """The feature level from which invariant 3 holds. Before, the log treats every unit as a batch unit."""
+JOB_FAILURE_LEVEL: Final = 3
+"""The feature level from which the failure of a job counts against its node."""
 PAUSE_MAX_SEC: Final = 60
 """The longest pause between two attempts. The first is a second, and each is twice the one before."""
 COUNT_MAX: Final = 1 << 31
@@ -144,6 +146,11 @@ def note_failure(
             return
         if is_patient and spec is not None and spec.retries_after_expiry and row.has_been_up:
             return
+    elif level >= JOB_FAILURE_LEVEL and release.is_failed_oneshot and row.is_recovered:
+        fail_count = counted(row.fail_counts.get(release.node), release.reason)
+        row.fail_counts[release.node] = replace(fail_count, is_of_job=True)
+    elif release.has_worked and release.node in of_jobs(row):
+        del row.fail_counts[release.node]
     row.failure = Failure(
         node=release.node,
         ending=release.ending,
@@ -155,6 +162,11 @@ def note_failure(
         is_failed_oneshot=release.is_failed_oneshot,
         is_batch=release.is_batch,
     )
+
+
+def of_jobs(row: Row) -> dict[NodeName, FailCount]:
+    """Return the fail counts that a start request keeps, because each run of a job is such a request."""
+    return {node: one for node, one in row.fail_counts.items() if one.is_of_job}
 
 
 def count_failures(row: Row | None, command: CountFailures) -> str:

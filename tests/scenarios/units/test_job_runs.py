@@ -34,9 +34,9 @@ EVENTS = {
 }
 
 
-def at_work(*, failures: int = 0, **keys: object) -> CheckedWorld:
+def at_work(*, failures: int = 0, db_nodes: str = "a", **keys: object) -> CheckedWorld:
     job = spec("job", prefer="b:10", requires="db", after="db", on_failure="mail", **keys)
-    world = cluster(job, on("db", "a"), on("mail", "a"))
+    world = cluster(job, on("db", *db_nodes), on("mail", "a"))
     behave(world, "job", is_brief=True, start_usec=4 * SEC, failures=failures)
     for machine in world.machines.values():
         machine.reload(machine.specs)
@@ -182,3 +182,41 @@ def test_a_start_joins_a_short_job_that_waits_for_its_provider(repeats_job: bool
         world.run(500 * MSEC)
     world.run(10 * SEC)
     assert begun == ["b"]
+
+
+def trigger(world: CheckedWorld, times: int) -> str:
+    """Request the job so many times, and return the nodes on which it has begun."""
+    begun = count_runs(world)
+    for _ in range(times):
+        synodctl(world, "a", StartUnits(unit=u("job"), is_waiting=False))
+        world.run(8 * SEC)
+    return "".join(begun)
+
+
+def test_the_next_run_of_a_job_avoids_the_node_of_a_failure_until_that_expires() -> None:
+    world = at_work(failure_expire_usec=20 * SEC)
+    world.run(5 * SEC)
+    behave(world, "job", "b", failures=1000)
+    assert trigger(world, 1) == "b"
+    world.run(30 * SEC)  # the expiry begins with the next trigger
+    assert {node: one.count for node, one in row(world, "job").fail_counts.items()} == {"b": 1}
+    assert trigger(world, 2) in ("aa", "cc")
+    world.run(10 * SEC)
+    assert trigger(world, 1) == "b"
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("nodes", ["b", "a b c"])
+def test_a_job_that_fails_everywhere_runs_once_for_each_trigger_on_each_node_in_turn(nodes: str) -> None:
+    world = at_work(failures=1000, nodes=nodes)
+    world.run(5 * SEC)
+    assert sorted(trigger(world, 5)) == sorted("bbbbb" if nodes == "b" else "aabcc")
+    behave(world, "job", failures=0)
+    assert trigger(world, 1) not in row(world, "job").fail_counts
+
+
+def test_the_failure_of_a_job_moves_no_unit_that_it_follows() -> None:
+    world = at_work(failures=1000, colocate_with="db", db_nodes="abc")
+    home = where(world, "db")
+    world.run(5 * SEC)
+    assert (trigger(world, 2), where(world, "db")) == (2 * home, home)

@@ -26,6 +26,7 @@ from synod.model.commands import (
     SetDesired,
     SetMesh,
 )
+from synod.model.failures import is_failed
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
@@ -123,7 +124,8 @@ class Expiry:
         for node, fail_count in row.fail_counts.items():
             # Otherwise a unit that fails slowly would alternate between two nodes, and never reach a third.
             awaits_others = not all(are_up) and row.is_given_up_on(node) and row.grant_on(node) is None
-            if not awaits_others and node not in retried:
+            awaits_trigger = fail_count.is_of_job and is_failed(row)
+            if not (awaits_others or awaits_trigger or node in retried):
                 command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
                 yield command, spec.failure_expire_usec
         yield from self._retries(row, soon, later, spec.failure_expire_usec)

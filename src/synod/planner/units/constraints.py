@@ -29,6 +29,8 @@ from synod.planner.units.score import Reason
 Placed = MutableMapping[UnitName, tuple[NodeName, ...]]
 """Unit -> its nodes, including the decisions that the current plan has made so far."""
 
+JOB_FAILURE_SCORE: Final = 1000
+"""What each failure of a job costs a node, so that a job which fails everywhere tries the nodes in turn."""
 HEALTH_SCORE: Final = INFINITY // 4
 """The weight of a known fault of a device or an instance: more than any finite preference in practice."""
 DIFFERS: Final = "the node's annotation differs from the adopted one"
@@ -142,8 +144,8 @@ def _passing(
         yield Obstacle(Rule.MOVED, f"moved to {row.pin}")
     if awaited(state, row) not in (None, node):
         yield Obstacle(Rule.AWAITED, f"the unit waits for {row.awaited}")
-    if row.is_given_up_on(node):
-        yield Obstacle(Rule.GIVEN_UP, _given_up(row.fail_counts[node], spec))
+    if node in row.fail_counts:
+        yield from _failures(row.fail_counts[node], spec)
     if node in placed.get(spec.unit, ()):
         yield Obstacle(Rule.OCCUPIED, "the node already has an instance")
     yield from _partners(state, row, spec, node, placed)
@@ -166,13 +168,22 @@ def awaited(state: ClusterState, row: Row) -> NodeName | None:
     return node.name if is_away else None
 
 
+def _failures(fail_count: FailCount, spec: UnitSpec) -> Iterator[Obstacle | Reason]:
+    if fail_count.is_of_job:
+        points = min(HEALTH_SCORE + JOB_FAILURE_SCORE * fail_count.count, INFINITY - 1)
+        yield Reason(-points, _given_up(fail_count, spec))
+    elif fail_count.has_reached(spec.failure_limit):
+        yield Obstacle(Rule.GIVEN_UP, _given_up(fail_count, spec))
+
+
 def _given_up(fail_count: FailCount, spec: UnitSpec) -> str:
     if fail_count.reason == SKIPPED:
         return SKIPPED
     if fail_count.is_first_start:
         return f"its start failed there: {fail_count.reason}"
     times = "once" if fail_count.count == 1 else f"{fail_count.count} times"
-    limit = f", FailureLimit={spec.failure_limit}" if fail_count.count >= spec.failure_limit else ""
+    is_at_limit = fail_count.count >= spec.failure_limit and not fail_count.is_of_job
+    limit = f", FailureLimit={spec.failure_limit}" if is_at_limit else ""
     return f"it failed there {times}{limit}: {fail_count.reason}"
 
 
