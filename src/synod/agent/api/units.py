@@ -48,12 +48,19 @@ async def _introduced(call: Call, params: UnitParams) -> UnitName:
     return unit
 
 
-async def _prepare_start(call: Call, units: tuple[UnitName, ...]) -> None:
-    """Wait until new annotations of these units are in the log, which refuses to start an unknown unit."""
+async def _await_annotations(call: Call, units: tuple[UnitName, ...]) -> None:
+    """Wait until new annotations of these units are in the log, which refuses to change an unknown unit."""
     await call.member.unit_names.introduce(units)
     for unit in units:
         await call.agent.know(unit)
     await call.member.unit_names.await_own_reports(units)
+
+
+async def _changed(call: Call, params: UnitParams) -> UnitName:
+    """Return the unit of an administrator's change, once the log has its annotation."""
+    unit = UnitName(params["unit"])
+    await _await_annotations(call, (unit,))
+    return unit
 
 
 async def _queried(call: Call, params: UnitParams) -> UnitName:
@@ -109,8 +116,7 @@ async def why(call: Call, params: UnitParams) -> Explanation:
 @serves(methods.START)
 async def start(call: Call, params: JobParams) -> Pending[None]:
     """Start a unit, which PID 1 need not have loaded yet."""
-    unit = UnitName(params["unit"])
-    await _prepare_start(call, (unit,))
+    unit = await _changed(call, params)
     return call.submit(requests.StartUnits(unit=unit, is_waiting=params.get("wait", False), user=call.user))
 
 
@@ -120,50 +126,48 @@ async def start_together(call: Call, params: TogetherParams) -> Pending[None]:
     units = tuple(map(UnitName, params["units"]))
     if not units:
         raise UsageError("'units' is empty; name at least one unit")
-    await _prepare_start(call, units)
+    await _await_annotations(call, units)
     return call.submit(requests.StartTogether(unit=units[0], along=units[1:], user=call.user))
 
 
 @serves(methods.STOP)
 async def stop(call: Call, params: JobParams) -> Pending[None]:
     """Stop every instance of a unit."""
-    unit = await _introduced(call, params)
+    unit = await _changed(call, params)
     return call.submit(requests.StopUnits(unit=unit, is_waiting=params.get("wait", False), user=call.user))
 
 
 @serves(methods.RESTART)
 async def restart(call: Call, params: RestartParams) -> Pending[None]:
     """Restart every instance of a unit."""
-    unit, is_rolling = await _introduced(call, params), params.get("rolling", False)
+    unit, is_rolling = await _changed(call, params), params.get("rolling", False)
     return call.submit(requests.RestartUnits(unit=unit, user=call.user, is_rolling=is_rolling))
 
 
 @serves(methods.RELOAD)
 async def reload(call: Call, params: UnitParams) -> Pending[None]:
     """Reload every instance of a unit."""
-    return call.submit(requests.ReloadUnits(unit=await _introduced(call, params)))
+    return call.submit(requests.ReloadUnits(unit=await _changed(call, params)))
 
 
 @serves(methods.MASK)
 async def mask(call: Call, params: MaskParams) -> Pending[None]:
     """Refuse every further start of a unit."""
-    command = SetMask(
-        unit=await _introduced(call, params), is_masked=True, may_stop=params.get("now", False)
-    )
+    command = SetMask(unit=await _changed(call, params), is_masked=True, may_stop=params.get("now", False))
     return call.submit(requests.Commit(command=command))
 
 
 @serves(methods.UNMASK)
 async def unmask(call: Call, params: UnitParams) -> Pending[None]:
     """Allow starts of a unit again. It stays stopped."""
-    command = SetMask(unit=await _introduced(call, params), is_masked=False)
+    command = SetMask(unit=await _changed(call, params), is_masked=False)
     return call.submit(requests.Commit(command=command))
 
 
 @serves(methods.MOVE)
 async def move(call: Call, params: MoveParams) -> Pending[None]:
     """Move a unit, and those that are colocated with it."""
-    unit, name = await _introduced(call, params), params.get("node")
+    unit, name = await _changed(call, params), params.get("node")
     node = None if name is None else NodeName(name)
     is_waiting, is_forced = params.get("wait", False), params.get("force", False)
     return call.submit(requests.MoveTo(unit=unit, node=node, is_waiting=is_waiting, is_forced=is_forced))
@@ -173,14 +177,14 @@ async def move(call: Call, params: MoveParams) -> Pending[None]:
 async def reset_failed(call: Call, params: UnitsParams) -> Pending[None]:
     """Forget the failures of some units, or of all."""
     units = tuple(map(UnitName, params.get("units", ())))
-    await call.member.unit_names.introduce(units)
+    await _await_annotations(call, units)
     return call.submit(requests.ResetFailures(units=units))
 
 
 @serves(methods.ADOPT)
 async def adopt(call: Call, params: AdoptParams) -> Pending[None]:
     """Put one node's annotation of a unit into force."""
-    return call.submit(requests.Adopt(unit=await _introduced(call, params), node=NodeName(params["node"])))
+    return call.submit(requests.Adopt(unit=await _changed(call, params), node=NodeName(params["node"])))
 
 
 # For the programs in libexec/
