@@ -42,11 +42,7 @@ from synod.model.stop_origin import OriginKind, StopOrigin
 from synod.model.unit_state import hold_of, subject_of
 
 COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""The timeout of three waits.
-
-A hold waits this long for the agent to know the cluster's state, and again for the commit of its stop
-request. A start job that has replaced a user's stop job gets this long to make its request at the gate.
-"""
+"""How long a hold waits for the agent to know the cluster's state, and again for its request's commit."""
 
 
 class StopRequests:
@@ -235,7 +231,7 @@ class StopRequests:
             self._per_node.note_stop(unit, is_by_hand=True)  # unless that finds a local cause
         is_requested = self._intents.is_committed(unit) or unit in self._committing.values()
         if is_requested and not self._view.jobs.is_own_stop(unit):
-            self._life.spare_start(unit, Usec(self._view.now + COMMIT_USEC))
+            self._life.spare_start(unit)
         is_reported = self._exclusive.is_starting(unit) and self._view.observed(unit).is_still
         grant, spec = self._view.grant(unit), self._view.spec(unit)
         if is_late and grant is not None and spec is not None and spec.on_failure and not is_reported:

@@ -291,7 +291,7 @@ class Instance:
     is_hold_read: bool = False
     """The hold was read again after the end of the run. Its last state may be older than the unit's."""
     spared_until: int = 0
-    """Until when a start job that has replaced a user's stop may make its request at the gate."""
+    """Until when a start job that has replaced a stop job may make its request at the gate."""
     is_prepared: bool = False
     """PID 1 was asked to load the unit ahead of its start."""
     served_request: int = 0

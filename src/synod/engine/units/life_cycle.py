@@ -28,7 +28,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
-from synod.base.usec import Usec
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.job_tracker import OnDone
 from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.saved_state import NO_FAULT, SavedStates
@@ -44,6 +44,9 @@ from synod.engine.units.unfinished_restarts import UnfinishedRestarts
 from synod.model.commands import AlarmKind, Desired, Release, StopReason
 from synod.model.saved_state import SavedFault
 from synod.model.unit_state import RESTART_JOBS, UP_STATES, LocalUnit, hold_of, is_mount, mount_users_of
+
+SPARED_USEC: Final = Usec(2 * USEC_PER_SEC)
+"""How long a start job that has replaced a stop job gets to make its request at the gate."""
 
 
 class Goal(Enum):
@@ -155,6 +158,8 @@ class LifeCycle:
 
     def _job_done(self, instance: Instance, on_done: OnDone | None, done: JobDone) -> None:
         if instance.job == done.job:  # otherwise a later job has replaced it
+            if instance.is_stopping and done.result == "canceled":
+                self.spare_start(instance.unit)
             instance.job_done(done, self._view.observed(instance.unit))
         if on_done is not None:
             on_done(done)
@@ -404,9 +409,10 @@ class LifeCycle:
         if (instance := self.find(unit)) is not None:
             instance.attempt.note_gate_passed()
 
-    def spare_start(self, unit: UnitName, until: Usec) -> None:
-        """Leave a start job alone that has replaced a user's stop, so that its gate can make a request."""
+    def spare_start(self, unit: UnitName) -> None:
+        """Leave a start job alone that has replaced a stop job, so that its gate can make a request."""
         if (instance := self.find(unit)) is not None:
+            until = Usec(self._view.now + SPARED_USEC)
             instance.spare_start(until)
             self._view.wake(self, unit, until)
 
