@@ -81,10 +81,11 @@ class Publisher:
         return unit in self._reconciled or not (unit in self._view.specs or unit in self._view.errors)
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
-        """Whether the life cycle has requested a stop, or will do so as soon as its start job ends."""
+        """Whether the life cycle has requested a stop, or will after its start job or a failed stop."""
         view, grant = self._view, self._view.grant(unit)
         is_unwanted = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
-        return view.jobs.is_being_stopped(unit) or (is_unwanted and view.jobs.is_being_started(unit))
+        is_stopping = view.jobs.is_being_stopped(unit) or unit in view.stop_failed
+        return is_stopping or (is_unwanted and view.jobs.is_being_started(unit))
 
     def _hold_done(self, done: JobDone) -> None:
         """Allow another start of a hold if PID 1 may never have received the job."""
