@@ -13,7 +13,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.engine.protocol.requests import Drain, HealthCheckFailed, StartUnits, StopUnits
-from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, synodctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, row, spec, synodctl, u, where
 
 KINDS = {
     "exclusive": {},
@@ -93,6 +93,7 @@ STIMULI = {
         differs={"per-node": (UP, "no gate keeps other units to its node, so it has no parts")},
     ),
     "stop": Row(each(partial(systemctl, "stop")), DOWN),
+    "start": Row(each(partial(systemctl, "start")), UP, is_start=True),
     "restart": Row(each(partial(systemctl, "restart")), UP, is_start=True),
     "drain": Row(
         lambda world: world.synodctl("a", Drain(node="b", is_drained=True)),
@@ -188,3 +189,91 @@ def test_a_restart_of_a_provider_and_its_dependent_succeeds_for_both(kind, key, 
         world.run(gap_usec)
     assert [world.wait(calls[name]).answer for name in ("db", "web")] == ["done", "done"]
     assert (where(world, "db"), where(world, "web")) == ("b", "b")
+
+
+@pytest.mark.sweep(keep=len(KINDS))
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_start_that_replaces_the_job_of_a_cluster_wide_stop_counts(kind: str) -> None:
+    world = cluster(on("db", "b", **KINDS[kind]))
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    world.run(SEC)
+    world.synodctl("a", StopUnits(unit=u("db"), is_waiting=False))
+    while world["b"].services.show(u("db")).job != "stop":
+        world.run(MSEC // 10)
+    answer = world.wait(world.systemctl("b", "start", u("db"))).answer
+    assert answer == "done" or kind == "floating", "only a claim that is given up must end with a stop"
+    world.run(3 * SEC)
+    assert where(world, "db") == "b"
+
+
+@pytest.mark.sweep(keep=len(KINDS))
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_provider_that_outlives_its_stop_jobs_starts_no_dependent(kind: str) -> None:
+    db = spec("db", where="name=b", fences_when_stuck=False, **KINDS[kind])
+    world = cluster(db, on("web", "c", requires="db", after="db"))
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    behave(world, "db", stuck=1000)
+    order = Order(world)
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(20 * SEC)
+    assert order.lines.count("db deactivating b") > 2
+    assert "web activating c" not in order.lines
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+
+
+AGAINST_THE_ORDER = {
+    "direct": ({}, {"after": "web"}),
+    "by Before=": ({"before": "db"}, {}),
+    "through a third unit": ({"wants": "cache"}, {"after": "cache"}),
+    "required in turn": ({}, {"after": "web", "requires": "web"}),
+    "no order": ({}, {"requires": "web"}),
+}
+
+
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize("node", "bc")
+@pytest.mark.parametrize("graph", AGAINST_THE_ORDER)
+@pytest.mark.parametrize("kind", ["exclusive", "per-node"])
+def test_a_unit_may_require_a_unit_that_waits_for_it(kind: str, graph: str, node: str) -> None:
+    of_web, of_db = AGAINST_THE_ORDER[graph]
+    web = on("web", "b", requires="db", **of_web, **KINDS[kind])
+    world = cluster(web, on("db", node, **of_db), on("cache", "a", after="web"))
+    behave(world, "web", start_usec=500 * MSEC)
+    behave(world, "db", stop_usec=500 * MSEC)
+    world.run(3 * SEC)
+    order = Order(world)
+
+    def after(verb: str, name: str) -> tuple[str, str]:
+        order.lines.clear()
+        call = world.wait(world.systemctl(node if name == "db" else "b", verb, u(name)), 5 * SEC)
+        assert call.answer == "done"
+        world.run(3 * SEC)
+        return where(world, "web"), where(world, "db")
+
+    assert after("start", "web") == ("b", node)
+    if graph not in ("no order", "through a third unit"):
+        assert order.index("web active") < order.index("db activating")
+    assert after("restart", "db") == ("b", node)
+    assert "web activating b" in order.lines
+    assert after("stop", "db") == ("", "")
+    if graph in ("direct", "by Before=", "required in turn"):
+        assert order.index("db inactive") < order.index("web deactivating")
+    assert after("start", "db") == ("b", node)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world[node].shut_down(is_reboot=True)
+    world.run(8 * SEC)
+    assert (where(world, "web"), where(world, "db")) == ("b", node)
+
+
+@pytest.mark.parametrize("kind", ["exclusive", "per-node"])
+def test_a_unit_stops_with_a_later_provider_that_is_not_up_yet(kind: str) -> None:
+    world = cluster(on("web", "b", requires="db", **KINDS[kind]), on("db", "c", after="web"))
+    behave(world, "db", start_usec=60 * SEC)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.run(SEC)
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(5 * SEC)
+    assert (where(world, "web"), world["c"].services.show(u("db")).is_down) == ("", True)
