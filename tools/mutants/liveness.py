@@ -118,7 +118,7 @@ def recovers_no_instance_of_a_per_node_unit(patch: Patch) -> None:
 
 @breaks("recovery")
 def ignores_failed_health_checks(patch: Patch) -> None:
-    patch.setattr(LifeCycle, "fail", lambda self, unit, reason: None)
+    patch.setattr(LifeCycle, "fail", lambda self, unit, reason, rules_out_node=False: None)
 
 
 @breaks("6.1")
