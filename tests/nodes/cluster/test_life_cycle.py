@@ -407,7 +407,7 @@ def test_a_masked_unit_runs_elsewhere(cluster: Cluster) -> None:
 
 @WITH_SPARES
 def test_two_machines_both_vote_and_can_leave(cluster: Cluster) -> None:
-    token = cluster.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
+    token = cluster.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-2]
     cluster.ok("node5", "synodctl", "join", "node4", "--token", token)
     rows = cluster.ok("node5", "synodctl", "list-nodes", "--no-legend").splitlines()
     assert [row.split()[0] for row in rows] == ["node4", "node5"]
@@ -428,7 +428,7 @@ def test_a_join_behind_a_firewall_says_if_the_log_has_not_come(cluster: Cluster,
     def nft(rules: str) -> None:
         subprocess.run(["nsenter", f"-t{cluster.lab.pid('node5')}", "-n", "nft", rules], check=True)
 
-    token = cluster.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
+    token = cluster.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-2]
     nft("table inet wall { chain calls { type filter hook input priority 0; tcp dport 8470 drop; }; }")
     try:
         if not can_connect:

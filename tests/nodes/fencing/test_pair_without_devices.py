@@ -21,7 +21,7 @@ def booted(module_lab: Cluster) -> Iterator[Cluster]:
     """A cluster of two machines with the default settings."""
     cluster, lab = module_lab, module_lab.lab
     join = cluster.ok("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
-    cluster.ok("node2", *join.split())
+    cluster.ok("node2", "sh", "-c", join)
     for node in PAIR:
         install(lab, node)
     place(cluster, *PAIR)

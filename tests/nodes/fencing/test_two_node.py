@@ -24,7 +24,7 @@ def booted(module_lab: Cluster) -> Iterator[Cluster]:
     set_lease(cluster)
     first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
     assert "or two nodes with fence devices for each other" in first.stderr
-    cluster.ok("node2", *first.stdout.split())
+    cluster.ok("node2", "sh", "-c", first.stdout)
     for node in PAIR:
         install(lab, node)
     place(cluster, *PAIR)

@@ -27,7 +27,7 @@ def trio(module_lab: Cluster) -> Iterator[Cluster]:
     first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
     assert first.returncode == 0
     assert "needs three nodes, of which one may be a witness (--role witness)" in first.stderr
-    second = cluster.run("node2", *first.stdout.split())
+    second = cluster.run("node2", "sh", "-c", first.stdout)
     assert second.returncode == 0
     assert "The row 'two machines' in synod-quorum(7) applies" in second.stderr
     cluster.settle()
