@@ -22,7 +22,7 @@ def test_init_and_join_use_the_files_as_they_are(new_lab: Cluster) -> None:
     assert (refused.returncode, f"{FILE}:2: " in refused.stderr) == (ExitStatus.NOT_CONFIGURED, True)
     for node in ("node1", "node2"):
         cluster.lab.write(node, FILE, f"[Cluster]\nPort={PORT}\n")
-    cluster.ok("node2", *cluster.ok("node1", "synodctl", "init", "--name", "test").split())
+    cluster.ok("node2", "sh", "-c", cluster.ok("node1", "synodctl", "init", "--name", "test"))
     for node in ("node1", "node2"):
         assert f":{PORT:04X} " in cluster.ok(node, "cat", "/proc/net/udp", "/proc/net/udp6")
         assert "not in effect" not in cluster.run(node, "synodctl", "status").stdout
