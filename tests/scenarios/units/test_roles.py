@@ -5,7 +5,14 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, StartUnits, StopUnits
+from synod.engine.protocol.requests import (
+    AttributeRequest,
+    Drain,
+    HealthCheckFailed,
+    MoveTo,
+    StartUnits,
+    StopUnits,
+)
 from synod.model.spec import UnitSpec
 from tests.scenarios.helpers import (
     MSEC,
@@ -127,6 +134,19 @@ def test_the_database_restarts_beside_the_primary(db: UnitSpec, primary: UnitSpe
     becomes(world, lambda: where(world, "db") == "abc" and where(world, "db-primary") == "b", "it is back")
     assert order.index("db-primary inactive b") < order.index("db active b")
     assert order.index("db active b") < order.index("db-primary activating b"), "it is promoted again"
+
+
+@both_ties
+@pytest.mark.parametrize("stop_usec", [20 * MSEC, 2 * SEC])
+def test_the_best_copy_keeps_the_role_after_a_failed_check(primary: UnitSpec, stop_usec: int) -> None:
+    world = stage(PER_NODE, primary)
+    behave(world, "db", start_usec=2 * SEC, stop_usec=stop_usec)
+    synodctl(world, "b", HealthCheckFailed(unit=u("db"), reason="exit status 9"))
+    world.run(8 * SEC)
+    assert (where(world, "db-primary"), world["b"].services.runs(u("db"))) == ("b", 2)
+    behave(world, "db", "b", failures=1000)
+    synodctl(world, "b", HealthCheckFailed(unit=u("db"), reason="exit status 9"))
+    becomes(world, lambda: where(world, "db-primary") == "c", "the next best is promoted", 15 * SEC)
 
 
 def test_the_database_is_stopped_on_the_node_of_the_primary() -> None:

@@ -7,6 +7,7 @@ another unit may be waiting are proposed immediately. Only one entry is pending,
 Every node applies every report. So a node omits the state of an exclusive unit that it has never run.
 """
 
+from functools import partial
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -23,6 +24,8 @@ from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """Observations within this span are committed together, because few decisions depend on them."""
+RECOVERY_USEC: Final = Usec(1000 * USEC_PER_MSEC)
+"""How long an instance that was stopped as failed keeps its role while its next start is not observed."""
 
 
 class Observations:
@@ -82,6 +85,7 @@ class Observations:
         if self._view.observed(unit).is_unclear:
             return
         self._note_stop(unit)
+        self._note_recovery(unit)
         active = self._state(unit)
         view = self._view
         if unit in view.specs and (
@@ -117,6 +121,15 @@ class Observations:
         elif seen.is_up:
             self._stopped.pop(unit, None)
 
+    def _note_recovery(self, unit: UnitName) -> None:
+        """Hide the gap between a fault's stop and the next start, or a worse copy would get the role."""
+        view, row = self._view, self._view.row(unit)
+        has_ended = view.observed(unit).is_down and self._observed.get(unit) in (*UP_STATES, "deactivating")
+        if has_ended and row.is_per_node and row.is_recovered and self._per_node.has_fault(unit):
+            followers = map(view.spec, view.state.edges.followed_by.get(unit, ()))
+            if any(one and unit in one.needed and one.attributes for one in followers):
+                view.after((self, unit), RECOVERY_USEC, partial(self.unit_seen, unit))
+
     def _is_stopped(self, unit: UnitName) -> bool:
         """Return ``Observation.is_stopped`` for a unit.
 
@@ -151,7 +164,8 @@ class Observations:
             return "activating"
         if seen.is_down and seen.is_populated:
             return "activating" if seen.has_busy_part and seen.job == "start" else "deactivating"
-        return seen.active
+        is_recovering = seen.is_down and self._view.timers.at((self, unit)) is not None
+        return "activating" if is_recovering else seen.active
 
     def stays_down(self, unit: UnitName) -> None:
         """Report a per-node instance that will not come up here, if the log waits for its state.

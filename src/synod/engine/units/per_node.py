@@ -444,6 +444,10 @@ class NodePermit:
     def _handled(self, unit: UnitName) -> int | None:
         return self._progress[unit].handled if unit in self._progress else None
 
+    def has_fault(self, unit: UnitName) -> bool:
+        """Whether an instance is being stopped as failed."""
+        return self._life.has_fault(unit)
+
     def is_handled(self, unit: UnitName) -> bool:
         """Whether this node has carried out the last request for a per-node unit."""
         return (handled := self._handled(unit)) is not None and handled >= self._view.row(unit).revision
