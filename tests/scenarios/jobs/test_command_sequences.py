@@ -249,3 +249,17 @@ def test_an_instance_that_is_started_just_before_its_group_is_down_runs_once() -
     systemctl(world, "c", "start", "web")
     world.run(3 * SEC)
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("", 1)
+
+
+def test_an_instance_started_by_hand_outlasts_two_restarts_of_its_provider() -> None:
+    """The second restart cancels the agent's start, which is not about the earlier stop request."""
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=None))
+    assert synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True)).status == 0
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    behave(world, "web", start_usec=2 * SEC)
+    for _ in range(2):
+        assert systemctl(world, "b", "restart", "db").status == 0
+        world.run(SEC)
+    world.run(5 * SEC)
+    assert where(world, "web") == "c"

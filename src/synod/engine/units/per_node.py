@@ -331,7 +331,11 @@ class NodePermit:
         unit = done.unit.unit
         self.oneshot_results.job_done(unit, done.result)
         cause = self._causes.of(unit, Phase.QUEUED) if done.result == "canceled" else None
-        if cause is StopCause.DEPENDENCY or self._must_repeat(unit, done.result):
+        if cause is not StopCause.DEPENDENCY and not self._must_repeat(unit, done.result):
+            return
+        if self._of(unit).started_by_hand == self._view.row(unit).revision:
+            self.start_later(unit)  # the last request is a stop, which this start has followed
+        else:
             self.reopen_request(unit)
 
     def _stop_done(self, done: JobDone) -> None:
