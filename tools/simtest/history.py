@@ -7,6 +7,7 @@ perhaps never. A value is possible unless a write that certainly took effect beg
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from simtest.checks.base import Checker, Machines, is_active
@@ -42,6 +43,9 @@ INFERENCE_USEC: Final = USEC_PER_SEC
 """An agent infers a request from the jobs of systemctl, and may do so this long after the command's end."""
 _OPEN: Final = 1 << 62
 _UNKNOWN_OUTCOMES: Final = (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.TIMEOUT, ExitStatus.NOT_QUORATE)
+
+REPORT_USEC: Final = 2_000_000
+"""How long a node may need to commit the end of a job, with an election."""
 
 
 @dataclass(slots=True, eq=False)
@@ -355,6 +359,9 @@ class History(Checker):
             self._booted(machine)
         elif new in DOWN_STATES and old not in DOWN_STATES:
             self.ended[unit] = self._clock.now
+            if old == "activating":
+                check = partial(self._note_unreported, machine, machine.boots, unit, self._clock.now)
+                self._clock.after(REPORT_USEC, check)
             if new == "failed" or old == "active":
                 self.note_failure(unit, machine.name)
         elif (old, new) == ("activating", "deactivating") and spec is not None and spec.is_exclusive:
@@ -364,6 +371,11 @@ class History(Checker):
             self._may_start([*spec.wants, *spec.requires_any])  # the job of Restart= pulls them in
         elif new == "active" and spec is not None and spec.is_exclusive:
             self._came_up(spec)
+
+    def _note_unreported(self, machine: Machine, boots: int, unit: UnitName, ended: int) -> None:
+        """Count a job as lost if its machine went down before it could tell the log of the end."""
+        if not machine.is_on or machine.boots != boots:
+            self.lost[unit] = max(ended, self.lost.get(unit, 0))
 
     def _came_up(self, spec: UnitSpec) -> None:
         """Note that some start of an exclusive unit has taken effect, so that its initial state is gone."""
