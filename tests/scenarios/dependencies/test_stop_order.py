@@ -143,12 +143,14 @@ def test_the_cluster_s_own_stop_counts_before_it_is_observed() -> None:
 
 
 def test_two_stops_do_not_wait_for_each_other() -> None:
-    """The restart of web waits until db is down, which requires it: db cannot wait for web as well."""
+    """db requires web, which is ordered after it. As in systemd, the order decides which stops first."""
     world = running(on("web", "c", after="db"), on("db", "b", requires="web"))
     assert where(world, "db") == "b"
     order = Order(world)
-    world.wait(world.systemctl("c", "restart", u("web")), 3 * SLOW_USEC)
-    assert order.index("db inactive") < order.index("web deactivating")
+    assert world.wait(world.systemctl("c", "restart", u("web")), 3 * SLOW_USEC).status == 0
+    assert order.index("web inactive") < order.index("db deactivating")
+    world.run(3 * SLOW_USEC)
+    assert (where(world, "db"), where(world, "web")) == ("b", "c")
 
 
 def test_a_node_that_loses_its_lease_ignores_the_stop_order() -> None:
