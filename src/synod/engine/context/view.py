@@ -671,7 +671,7 @@ class NodeView:
         """Whether a unit is up for others: it runs here, and has passed its health check."""
         return self.observed(unit).is_up and unit not in self.unproven
 
-    def is_outrun(self, unit: UnitName) -> bool:
+    def is_check_late(self, unit: UnitName) -> bool:
         """Whether an instance is late with its first check, while another is up. It may never pass."""
         return unit in self.unproven and self.now >= self.unproven[unit] and self.row(unit).is_seen_up
 

@@ -111,7 +111,7 @@ class Members:
             return Fitness.READY
         if spec.is_address_of(name) and self._barriers.stopped_by.get(spec.unit) == name:
             return Fitness.UNFIT
-        if is_local and view.is_outrun(name):
+        if is_local and view.is_check_late(name):
             return Fitness.UNFIT
         is_coming = self._is_starting(name) or (not is_local and self._is_expected(name))
         return Fitness.PREPARING if is_coming and view.row(name).spec is not None else Fitness.UNFIT

@@ -39,7 +39,7 @@ HEAD_START_USEC: Final = Usec(10 * USEC_PER_SEC)
 
 
 class FirstChecks:
-    """Owns ``view.unproven``."""
+    """Follows each instance from its start to its first successful check. Owns ``view.unproven``."""
 
     def __init__(self, view: NodeView, observations: Observations) -> None:
         self._view = view
@@ -64,14 +64,14 @@ class FirstChecks:
             or before.restarts != seen.restarts
             or _has_restarted(before, seen)
         ):
-            self._await_word(unit)
+            self._await_monitor(unit)
 
     def reconcile(self, unit: UnitName) -> None:
         """Follow the log, which must be current."""
         if unit in self._inherited:
             del self._inherited[unit]
             if self._view.row(unit).observed.get(self._view.me) == "activating":
-                self._await_word(unit, is_asleep=True)
+                self._await_monitor(unit, is_asleep=True)
                 self._observations.unit_seen(unit)
         if unit in self._unproven and not self._is_checked(unit):
             self.end(unit)
@@ -79,7 +79,7 @@ class FirstChecks:
     def heard(self, unit: UnitName, error: str) -> None:
         """Record that the monitor is about to run a check, or why it cannot."""
         if unit in self._unproven:
-            (self.end if error else self._await_word)(unit)
+            (self.end if error else self._await_monitor)(unit)
 
     def end(self, unit: UnitName) -> None:
         """Let an instance count as up."""
@@ -95,7 +95,7 @@ class FirstChecks:
             return False
         return spec.when_failed is not Reaction.IGNORE and not self._view.row(unit).is_left_alone
 
-    def _await_word(self, unit: UnitName, *, is_asleep: bool = False) -> None:
+    def _await_monitor(self, unit: UnitName, *, is_asleep: bool = False) -> None:
         """Wait for the monitor. With ``is_asleep``, it may not ask again before an interval has passed."""
         view = self._view
         if (spec := view.specs.get(unit)) is not None:
@@ -156,7 +156,7 @@ class HealthFailures:
 
     def reconcile(self, unit: UnitName) -> None:
         """Keep no address waiting for an instance that may never be up."""
-        if self._view.is_outrun(unit):
+        if self._view.is_check_late(unit):
             self._move_addresses(unit, "has not passed")
 
     def _move_addresses(self, unit: UnitName, verb: str) -> None:

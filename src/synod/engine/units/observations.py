@@ -151,6 +151,8 @@ class Observations:
         - It is in the middle of a restart. No grant shows that it will be up again.
         - Other units are ordered after it.
         - It has Conflicts=, and its start waits only for its claim.
+
+        So is an instance that has yet to pass its health check, and one that _note_recovery() has found.
         """
         seen = self._view.observed(unit)
         if seen.sub == AUTO_RESTART:
