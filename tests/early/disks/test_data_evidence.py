@@ -149,6 +149,32 @@ class TestLooks:
         assert look(script, state=["/var/lib/db"])["fault"] == "/var/lib/db cannot be read (no answer)"
 
 
+CHILDREN = """
+import json, os, signal, sys
+from synod.early.disks import data
+from synod.early.mount_table import read_text
+looker, order = data.Looker(), json.loads(sys.argv[1])
+def look(*orders):
+    faults = [one["fault"] for one in looker.look({"orders": orders, "guarded": []})]
+    child = int(read_text(f"/proc/self/task/{os.getpid()}/children"))
+    print(json.dumps([faults, child]))
+    return child
+look(order)
+os.kill(child := look(order), signal.SIGKILL)
+os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)
+look(order)
+look({"unit": "malformed.service", "look": 1}, order)
+"""
+
+
+def test_one_child_makes_the_looks_until_it_ends_or_fails() -> None:
+    argv = (sys.executable, "-Bc", CHILDREN, json.dumps(ORDER))
+    out = subprocess.check_output(argv, env={"PYTHONPATH": str(ROOT / "src")}, stderr=subprocess.DEVNULL)
+    faults, children = zip(*map(json.loads, out.splitlines()), strict=True)
+    assert faults == ([""], [""], [""], ["its data cannot be read (the look failed)", ""])
+    assert children[0] == children[1] != children[2] != children[3]
+
+
 TABLE = """\
 1 0 0:30 / / rw - overlay overlay rw
 2 1 0:40 / /srv/nfs rw - nfs4 filer:/export/a rw

@@ -12,9 +12,11 @@ import json
 import os
 import select
 import signal
+import socket
 import time
 import traceback
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from synod.early.agent_call import call
@@ -31,14 +33,17 @@ AGENT_SEC = 30
 RETRY_SEC = 0.5
 HUNG_SEC = 5
 """How long a directory may take to answer. A disk that has to spin up needs less."""
+END_SEC = 0.2
+"""How long the service's stop waits for the child, which may hang."""
 _PR_SET_PDEATHSIG = 1
 
 
 def start(agent_socket: str) -> None:
     """Fork the process. It ends with its parent, and if it fails it ends its parent, which is restarted."""
-    parent = os.getpid()
+    parent, (reader, writer) = os.getpid(), os.pipe()
     if child := os.fork():
-        atexit.register(_end, child)
+        os.close(writer)
+        atexit.register(_end, child, reader)
         return
     try:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
@@ -54,17 +59,22 @@ def start(agent_socket: str) -> None:
         os._exit(0)
 
 
-def _end(child: int) -> None:
-    """End the process before its parent exits. PID 1 would otherwise report it as left over."""
+def _end(child: int, pipe: int) -> None:
+    """End the process and its child before its parent exits. PID 1 would otherwise report them as left over.
+
+    Both hold the other end of ``pipe``.
+    """
     with suppress(OSError):
         os.kill(child, signal.SIGKILL)
         os.waitpid(child, 0)
+        select.select([pipe], [], [], END_SEC)
 
 
 class Looker:
-    """Has children make the looks, and remembers those that hang."""
+    """Has a child make the looks, and replaces it if it hangs or fails."""
 
     def __init__(self) -> None:
+        self._child: _Child | None = None
         self._hung: dict[str, tuple[int, str]] = {}
         """For a unit: the child that has not ended, and the directory that it reads."""
 
@@ -78,43 +88,67 @@ class Looker:
                     one["unit"]: unreadable(one, self._hung[one["unit"]][1], "no answer") for one in hung
                 }
             else:
-                found |= {one["unit"]: one for one in self._run_child(left, reply["guarded"])}
+                found |= {one["unit"]: one for one in self._ask_child(left, reply["guarded"])}
         return list(found.values())
 
-    def _run_child(self, orders: "list[DataOrder]", guarded: list[str]) -> "list[FoundData]":
+    def _ask_child(self, orders: "list[DataOrder]", guarded: list[str]) -> "list[FoundData]":
         """Return the results up to the first order that hangs or fails."""
-        reader, writer = os.pipe()
-        if not (child := os.fork()):
-            _look_in_child(orders, guarded, writer)
-        os.close(writer)
-        data = b""
-        while (is_alive := select.select([reader], [], [], HUNG_SEC)[0]) and (
-            chunk := os.read(reader, 1 << 16)
-        ):
-            data += chunk
-        os.close(reader)
-        lines = [json.loads(line) for line in data.split(b"\n")[:-1]]
-        found = [line for line in lines if not isinstance(line, str)]
-        path = lines[-1] if lines and isinstance(lines[-1], str) else ""
-        if is_alive or len(found) == len(orders):
-            os.waitpid(child, 0)
-            return found + [unreadable(one, path, "the look failed") for one in orders[len(found) :][:1]]
-        os.kill(child, signal.SIGKILL)
-        self._hung[orders[len(found)]["unit"]] = child, path
+        if self._child is not None and os.waitpid(self._child.pid, os.WNOHANG)[0]:
+            self._child.close()  # its end between two looks says nothing about a unit
+            self._child = None
+        child = self._child = self._child or _Child()
+        found, path = list["FoundData"](), ""
+        try:
+            _send(child.socket, {"orders": orders, "guarded": guarded})
+            while len(found) < len(orders):
+                if isinstance(item := json.loads(child.lines.readline()), str):
+                    path = item
+                else:
+                    found.append(item)
+                    path = ""
+        except (OSError, ValueError) as error:
+            self._child, order = None, orders[len(found)]
+            child.close()
+            os.kill(child.pid, signal.SIGKILL)
+            if isinstance(error, TimeoutError):
+                self._hung[order["unit"]] = child.pid, path
+            else:
+                os.waitpid(child.pid, 0)
+                found.append(unreadable(order, path, "the look failed"))
         return found
 
 
-def _look_in_child(orders: "list[DataOrder]", guarded: list[str], pipe: int) -> None:
-    """Write a line for each directory before it is read, and one for each result. Then exit."""
+class _Child:
+    """A process that makes looks until its socket is closed."""
+
+    def __init__(self) -> None:
+        self.socket, theirs = socket.socketpair()
+        self.pid = os.fork()
+        if not self.pid:
+            self.socket.close()
+            _serve(theirs)
+        theirs.close()
+        self.socket.settimeout(HUNG_SEC)
+        self.lines = self.socket.makefile("rb")
+
+    def close(self) -> None:
+        self.lines.close()
+        self.socket.close()
+
+
+def _send(peer: socket.socket, item: object) -> None:
+    peer.sendall(json.dumps(item).encode() + b"\n")
+
+
+def _serve(parent: socket.socket) -> None:
+    """Answer orders with a line for each directory before it is read, and one for each result."""
     try:
-        with open(pipe, "w", buffering=1, encoding="ascii") as out, suppress(BrokenPipeError):
-
-            def send(item: object) -> None:
-                print(json.dumps(item), file=out)
-
-            storage, processes = Storage(read_table(), guarded), processes_by_unit()
-            for order in orders:
-                send(Look(order, processes.get(order["unit"], []), storage, send).run())
+        send = partial(_send, parent)
+        with parent.makefile("rb") as lines, suppress(ConnectionError):
+            for reply in map(json.loads, lines):
+                storage, processes = Storage(read_table(), reply["guarded"]), processes_by_unit()
+                for order in reply["orders"]:
+                    send(Look(order, processes.get(order["unit"], []), storage, send).run())
     except Exception:  # noqa: BLE001 (a forked process must not return into its parent's code)
         traceback.print_exc()
     finally:
