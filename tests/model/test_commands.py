@@ -168,11 +168,11 @@ GOLDEN: list[tuple[Command, str]] = [
         "dc00100caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2c2c2c2c30705",
     ),
     (
-        Observe(node=A, applied=7, observations=(
+        Observe(node=A, applied=7, anchors=(DB,), observations=(
             Observation(unit=DB, active="active", is_stopped=True,
                         oneshot_result=OneshotResult(revision=5, was_skipped=True)),
         )),
-        "940da1619194aa64622e73657276696365a6616374697665c39205c307",
+        "950da1619194aa64622e73657276696365a6616374697665c39205c30791aa64622e73657276696365",
     ),
     (Alarm(node=A, unit=DB, text="t", at_usec=7), "970ea161aa64622e73657276696365a174a56576656e7407c2"),
     (ClearAlarm(node=A, index=7), "932ca16107"),

@@ -203,6 +203,7 @@ anything = st.one_of(
             ),
             max_size=3,
         ).map(tuple),
+        anchors=st.just(()) | st.tuples(units),
     ),
     st.builds(commands.Alarm, node=nodes, unit=units, text=st.just("something"), kind=...),
     builds(commands.ResetFailed, units=st.just(()) | st.tuples(units)),

@@ -257,13 +257,15 @@ class Components:
         self.proposals.observe(self.floating.wake)
 
         # This node: its registration, lease, watchdog and departure
-        self.reporter: Final = Reporter(view, self.proposals, self.per_node, self.late, lease.asked)
+        self.anchors: Final = Anchors(view, self.proposals, saved)
+        self.reporter: Final = Reporter(
+            view, self.proposals, self.per_node, self.late, lease.asked, self.anchors.add_to
+        )
         self.first_checks: Final = FirstChecks(view, self.reporter.observations)
         self.lease: Final = Lease(
             view, lease, log.confirm, watchdog_deadline, lambda: log.core.backend.is_leaderless
         )
         self.lease_need: Final = LeaseNeed(view, self.lease, lambda: log_core.quorate)
-        self.anchors: Final = Anchors(view, self.proposals, saved)
         self.watchdog: Final = WatchdogControl(
             view, self.stops, self.lease, self.lease_need, self.exclusive, watchdog_deadline
         )

@@ -523,6 +523,8 @@ class Observe:
     observations: tuple[Observation, ...]
     applied: int | None = None
     """The last entry that the node had applied when it reported. The commit may come much later."""
+    anchors: tuple[UnitName, ...] = field(default=(), metadata={SINCE: 3})
+    """The units whose grants on the node become anchored, so that a start needs no AnchorGrants."""
 
 
 class AlarmKind(StrEnum):

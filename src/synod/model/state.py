@@ -255,7 +255,9 @@ class ClusterState(StateTables):
             case Release():
                 return desired_states.apply_release(self, command, index)
             case Observe():
-                return Change(units=observe(self.rows, self.nodes, self.transaction(index), command))
+                seen = observe(self.rows, self.nodes, self.transaction(index), command)
+                anchored = anchor(self.rows, AnchorGrants(node=command.node, units=command.anchors), index)
+                return Change(units=tuple(dict.fromkeys((*seen, *anchored))))
             case ReportSpecs() | AdoptSpec():
                 return self.annotations.apply(command, index)
             case ReportUnnamed():

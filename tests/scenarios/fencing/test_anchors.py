@@ -78,6 +78,27 @@ def test_it_keeps_running_through_an_outage_without_a_watchdog(nodes: str) -> No
     assert not world.problems("a")
 
 
+def test_its_start_takes_no_more_entries_than_that_of_another_unit() -> None:
+    world, entries = cluster(DB, WEB), []
+    world.run(3 * SEC)
+    for name in ("db", "web"):
+        assert systemctl(world, "b", "start", name).status == 0
+        world.run(200 * MSEC)
+        assert world["b"].watchdog.is_armed == (name == "web")
+        world.run(2 * SEC)
+        entries.append(state(world).applied - row(world, name).grant_on(B).epoch)
+    assert entries[0] == entries[1]
+
+
+def test_it_is_anchored_while_it_waits_for_its_start() -> None:
+    world = cluster(on("db", "b", wants="web", after="web"), on("web", "a"))
+    behave(world, "web", start_usec=20 * SEC)
+    world.run(3 * SEC)
+    world.systemctl("a", "start", u("db"))
+    world.run(2 * SEC)
+    assert [bool(grant.anchor) for grant in row(world, "db").grants.values()] == [True]
+
+
 @pytest.mark.parametrize("restart_msec", [1000, 3000, 20_000])
 def test_the_other_units_of_its_node_fail_over_also_if_the_agent_restarts(restart_msec: int) -> None:
     world = running(DB, WEB)

@@ -21,17 +21,23 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.engine.context.proposals import Proposals
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.proposals import Proposals, Settled
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.model.adoption import differing, is_missed
 from synod.model.anchors import AnchorGrants
+from synod.model.commands import Observe
 from synod.model.data import confined_to
 from synod.model.rows import Grant, Row
 from synod.model.saved_state import SavedExclusiveRun, anchors_in
 from synod.model.spec import UnitSpec
 from synod.model.state import Change, ClusterState
 from synod.model.unit_recovery import eligible_nodes
+from synod.model.unit_state import DOWN_STATES
+
+REPORT_USEC: Final = Usec(USEC_PER_SEC)
+"""How long the anchors of units that are down wait for the report of their start, which can set them."""
 
 
 class _Held(NamedTuple):
@@ -140,28 +146,57 @@ class Anchors:
         chosen = set[UnitName]() if expects_reset else _choose(view.state, units)
         for unit in [unit for unit in self._anchored if unit not in chosen]:
             self._rely(unit, EPOCH_NONE)
+        was_due = bool(self._to_set) and view.timers.at(self) is None
         self._to_set = [unit for unit in units if unit in chosen and unit not in self._anchored]
         self._to_remove = [unit for unit, one in units.items() if one.grant.anchor and unit not in chosen]
+        states = {view.row(unit).observed.get(view.me, "inactive") for unit in self._to_set}
+        if states and states.issubset(DOWN_STATES) and not was_due:
+            view.after(self, REPORT_USEC)
+        else:
+            view.timers.set(self, None)
+
+    @property
+    def _may_propose(self) -> bool:
+        view = self._view
+        return not (self._is_proposing or self._inputs is None or view.state.successor) and view.is_current
 
     def propose(self) -> None:
         """Propose the differences. Call this after the watchdog, which must cover a removal."""
         view = self._view
-        if self._is_proposing or self._inputs is None or not view.is_current or view.state.successor:
+        if not (self._to_remove or self._to_set) or not self._may_propose:
             return
         if self._to_remove and view.may_open_gates:
-            units, removes_until = self._to_remove, view.state.applied
-        elif self._to_set and view.is_lease_fresh:
-            units, removes_until = self._to_set, 0
-        else:
-            return
-        self._is_proposing = True
-        command = AnchorGrants(node=view.me, units=tuple(units), removes_until=removes_until)
-        self._proposals.put(command, partial(self._settled, command))
+            self._is_proposing = True
+            units = tuple(self._to_remove)
+            removal = AnchorGrants(node=view.me, units=units, removes_until=view.state.applied)
+            self._proposals.put(removal, partial(self._settled, ()))
+        elif view.timers.at(self) is None and (units := self._take_new()):
+            self._proposals.put(AnchorGrants(node=view.me, units=units), partial(self._settled, units))
 
-    def _settled(self, command: AnchorGrants, change: Change | None) -> None:
+    def add_to(self, report: Observe, settled: Settled) -> tuple[Observe, Settled]:
+        """Let a report set the new anchors. The caller must propose the result."""
+        if not (units := self._take_new()):
+            return report, settled
+
+        def both(change: Change | None) -> None:
+            self._settled(units, change)
+            settled(change)
+
+        return replace(report, anchors=units), both
+
+    def _take_new(self) -> tuple[UnitName, ...]:
+        """Return the units whose anchors may be proposed now, and count them as proposed."""
+        if not (self._to_set and self._may_propose and self._view.is_lease_fresh):
+            return ()
+        units, self._to_set, self._is_proposing = tuple(self._to_set), [], True
+        self._view.timers.set(self, None)
+        return units
+
+    def _settled(self, units: tuple[UnitName, ...], change: Change | None) -> None:
+        """Rely on the anchors that the last applied entry has set for these units."""
         self._is_proposing, self._inputs = False, None
-        for unit in change.units if change is not None and not command.removes_until else ():
-            if (grant := self._view.grant(unit)) is not None:
+        for unit in units if change is not None and not change.refusal else ():
+            if (grant := self._view.grant(unit)) is not None and grant.anchor == self._view.state.applied:
                 self._rely(unit, grant.epoch)
 
     def _rely(self, unit: UnitName, epoch: Epoch) -> None:

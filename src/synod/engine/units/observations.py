@@ -7,12 +7,13 @@ another unit may be waiting are proposed immediately. Only one entry is pending,
 Every node applies every report. So a node omits the state of an exclusive unit that it has never run.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec, sooner
-from synod.engine.context.proposals import Proposals
+from synod.engine.context.proposals import Proposals, Settled
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
 from synod.engine.units.per_node import NodePermit
@@ -27,14 +28,18 @@ OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 RECOVERY_USEC: Final = Usec(1000 * USEC_PER_MSEC)
 """How long an instance that was stopped as failed keeps its role while its next start is not observed."""
 
+Amend = Callable[[Observe, Settled], tuple[Observe, Settled]]
+"""Adds to a report that is about to be proposed, and to the callback for its outcome."""
+
 
 class Observations:
     """Compares the states of the local units with the log. Owns the view's ``releasing_claims``."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, per_node: NodePermit) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, per_node: NodePermit, amend: Amend) -> None:
         self._view = view
         self._proposals = proposals
         self._per_node = per_node
+        self._amend = amend
         self._oneshot_results = per_node.oneshot_results
         self._observed: dict[UnitName, str] = view.unit_table()
         self._changed: dict[UnitName, None] = view.unit_table()
@@ -274,7 +279,8 @@ class Observations:
             ended = (item.unit for item in changed if item.active in DOWN_STATES)
             self._releasing_claims.update({unit: None for unit in ended if is_contested(view, unit)})
             report = Observe(node=view.me, observations=changed, applied=view.state.applied)
-            self._proposals.ensure(self, report, self._settled)
+            report, settled = self._amend(report, self._settled)
+            self._proposals.ensure(self, report, settled)
         if len(changed) < len(to_report):
             self._report_within(OBSERVE_USEC)
 

@@ -15,7 +15,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.units.annotations import Annotations
 from synod.engine.units.late import LateInstances
-from synod.engine.units.observations import Observations
+from synod.engine.units.observations import Amend, Observations
 from synod.engine.units.per_node import NodePermit
 from synod.engine.units.registration import Registration
 from synod.model.commands import ReportDevices
@@ -63,9 +63,10 @@ class Reporter:
         per_node: NodePermit,
         late: LateInstances,
         lease: Usec,
+        amend: Amend,
     ) -> None:
         self._late = late
-        self.observations: Final = Observations(view, proposals, per_node)
+        self.observations: Final = Observations(view, proposals, per_node, amend)
         self.registration: Final = Registration(view, proposals, self.observations, lease)
         self.annotations: Final = Annotations(view, proposals, self.observations, late)
         self.devices: Final = Devices(view, proposals, self.annotations)
