@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Children follow ``synodctl set-parent`` at once, and still fail over."""
 
+import pytest
+
 from simtest.world import Call, CheckedWorld
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
+from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Commit
 from synod.model.commands import PreferParent
 from tests.scenarios.fencing.test_tolerance import lives
-from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, synodctl
-from tests.scenarios.tiers.clusters import B, X, parent_of, running_pair, tiered
+from tests.scenarios.helpers import MSEC, SEC, cluster, node_of, on, row, said, synodctl, systemctl
+from tests.scenarios.tiers.clusters import A, B, C, X, parent_of, running_pair, tiered
 
 
 def set_parent(
@@ -81,3 +84,24 @@ def test_a_refusal_changes_nothing() -> None:
         assert (call.status, text in call.answer) == (ExitStatus.REFUSED, True), call
     rows = node_of(world, "a").state.nodes.values()
     assert [row.name for row in rows if row.preferred_parent or row.is_avoided] == ["b"]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_parent_that_waits_for_its_disk_loses_no_command_of_a_child(seed: int) -> None:
+    """After a boot, the parent forwards nothing until it has saved the term."""
+    world = tiered(on("db", "x"), seed=seed)
+    assert systemctl(world, "x", "start", "db").status == 0
+    for voter in A, C:
+        world.network.cut(X, voter)
+    world["b"].power_cut()
+    world["a"].kill_agent()
+    world.run(4 * SEC)
+    assert systemctl(world, "x", "stop", "db").status == 0
+    world["b"].disk.hang()
+    world["b"].power_on()
+    world.run_until(lambda: parent_of(world, "x") == "b", "x has a parent")
+    world.run(SEC)
+    world["b"].disk.thaw()
+    world.run(5 * SEC)
+    assert (row(world, "db").is_wanted, row(world, "db").grants) == (False, {})
+    assert not any(said(machine, MessageId.MESSAGE_REFUSED) for machine in world.machines.values())

@@ -63,7 +63,7 @@ class Authorization:
     def check(self, peer: NodeName, message: AnyMessage) -> AnyMessage | None:
         """Return the message to handle, or None if it is dropped. A sender that waits gets a refusal."""
         if isinstance(message, raft.Forward):
-            return self._check_proposal(peer, message, peer, self._peers.role(peer))
+            return self._check_proposal(peer, message)
         reason = self._denial(peer, message) or _excess(message)
         if not reason:
             return self._check_batch(peer, message) if isinstance(message, raft.ForwardBatch) else message
@@ -167,30 +167,31 @@ class Authorization:
         return denial(Right.NOBODY, peer, self._peers.role(peer))
 
     def _check_batch(self, parent: NodeName, batch: raft.ForwardBatch) -> raft.ForwardBatch:
-        """Check the proposals of a parent's children, by the roles in the replicated state."""
-        kept: list[raft.Forward] = []
-        for proposal in batch.proposals:
-            row = self._view.state.nodes.get(proposal.req.client)
-            if row is None:  # a new leader may not have applied the join yet
-                self._refuse_proposal(
-                    parent, proposal, "a command", "its sender is no member", is_final=False
-                )
-            elif (checked := self._check_proposal(parent, proposal, row.name, row.role)) is not None:
-                kept.append(checked)
-        return raft.ForwardBatch(proposals=tuple(kept))
+        checked = (self._check_proposal(parent, proposal) for proposal in batch.proposals)
+        return raft.ForwardBatch(proposals=tuple(filter(None, checked)))
 
-    def _check_proposal(
-        self, peer: NodeName, message: raft.Forward, sender: NodeName, role: RequestedRole
-    ) -> raft.Forward | None:
-        """Keep a command out of the log if it cannot be applied, or its sender lacks the right."""
+    def _check_proposal(self, peer: NodeName, message: raft.Forward) -> raft.Forward | None:
+        """Keep a command out of the log if it cannot be applied, or the node that made it lacks the right.
+
+        A parent passes a child's command on in a batch, or singly if it had to wait for its disk. The child
+        gives up after a final refusal, so that may depend only on the command and on the child.
+        """
+        sender, role = message.req.client, self._peers.role(peer)
+        if sender != peer:
+            row = self._view.state.nodes.get(sender)  # a new leader may not have applied the join yet
+            is_parent = peer in self._view.connected and self._peers.may_relay(peer)
+            if row is None or not is_parent:
+                reason = "its sender is no member" if is_parent else denial(Right.NOBODY, peer, role)
+                self._refuse_proposal(peer, message, "a command", reason, is_final=False)
+                return None
+            role = row.role
         try:
             command = decode_command(message.payload)
         except MalformedError as error:
             reason = f"'{self._view.me}' cannot decode the command: {str(error)[:REASON_LENGTH_MAX]}"
             self._refuse_proposal(peer, message, "a command", reason)
             return None
-        right = required(command, sender) if message.req.client == sender else Right.NOBODY
-        if reason := denial(right, sender, role):
+        if reason := denial(required(command, sender), sender, role):
             self._refuse_proposal(peer, message, type(command).__name__, reason)
             return None
         if obstacle := self._view.level_obstacle(command):
