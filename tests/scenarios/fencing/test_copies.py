@@ -4,6 +4,8 @@
 The checkers fail a run in which a grant of an original ends while the original runs the unit.
 """
 
+from contextlib import nullcontext
+
 import pytest
 
 from simtest.checks.base import is_active
@@ -161,3 +163,14 @@ def test_a_refused_copy_raises_a_single_alarm_with_both_addresses() -> None:
     world.run(SEC)
     ((_, alarm),) = state(world).alarms
     assert "the member at b, and a copy at 192.0.2.9" in alarm.text
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_the_checker_takes_a_forgotten_unit_to_have_no_grant(*, is_running: bool) -> None:
+    world = running()
+    original = world.clone("b")
+    if not is_running:
+        original.services.crash(u("db"))
+    del world.grants.state.rows[u("db")]
+    with pytest.raises(ViolationError, match="without a grant") if is_running else nullcontext():
+        world.originals.stepped(original, ())

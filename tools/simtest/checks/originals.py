@@ -11,6 +11,7 @@ from simtest.checks.grants import GrantChecker
 from simtest.core.violation import ViolationError
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.engine.protocol import effects, events
+from synod.model.rows import Row
 from synod.sim.machine.machine import Machine
 from synod.sim.world import Observer
 
@@ -58,7 +59,7 @@ class OriginalsChecker(Checker):
     def _check(self, original: _Original) -> None:
         name = original.machine.name
         for unit, epoch in list(original.grants.items()):
-            row = self._grants.state.rows[unit]
+            row = self._grants.state.rows.get(unit, Row(unit=unit))  # a forgotten instance has no grant
             grant, seen = row.grant_on(name), original.machine.services.show(unit)
             if row.is_per_node:
                 del original.grants[unit]  # it needs no grant any more
