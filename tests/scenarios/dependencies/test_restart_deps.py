@@ -356,3 +356,21 @@ def test_an_automatic_restart_does_not_wait_for_a_wanted_unit_without_a_node(
     world["c"].services.crash(u("web"))
     world.run(3 * SEC)
     assert (places(world), world["c"].services.runs(u("web"))) == (("a", "", "c"), 2)
+
+
+@BOTH
+@pytest.mark.parametrize("caches", [1, None])
+@pytest.mark.parametrize("verb", ["start", "restart"])
+def test_systemctl_does_not_wait_for_a_wanted_unit_without_a_node(
+    instances: int, caches: int, verb: str
+) -> None:
+    world = running(instances, caches, requires="db", wants="cache")
+    world["b"].shut_down(is_reboot=False)
+    if verb == "start":
+        assert systemctl(world, "c", "stop", "web").status == 0
+    world.run(10 * SEC)
+    call = world.systemctl("c", verb, u("web"))
+    world.run(3 * SEC)
+    assert (call.status, places(world), world["c"].services.runs(u("web"))) == (0, ("a", "", "c"), 2)
+    world["b"].power_on()
+    becomes(world, lambda: where(world, "cache") == "b", "cache starts when it has a node")

@@ -302,10 +302,10 @@ class StartRequests:
         starting = (name for name in users if view.jobs.is_being_started(name) or view.observed(name).job)
         return all(self._has_alternative(name, provider) for name in starting)
 
-    def _only_delays_restart(self, provider: UnitName) -> bool:
-        """Whether an automatic restart (Restart=) names a provider, and no local start needs it."""
+    def _only_delays_starts(self, provider: UnitName) -> bool:
+        """Whether a unit that is about to start on this node names a provider, and none needs it."""
         users = self._view.state.edges.named_by.get(provider, {})
-        return any(map(self._life.restarts.is_automatic_at_gate, users)) and self._is_optional(provider)
+        return any(self._view.observed(name).job for name in users) and self._is_optional(provider)
 
     def _has_alternative(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit names a provider only in RequiresAny=, and another unit of that list serves it."""
@@ -476,7 +476,7 @@ class StartRequests:
         # provider. Before that, the await may look optional although it is not.
         is_known = request.received_at + STATUS_USEC <= self._view.now
         has_failed = is_known and self._readiness.pending_states(request.unit) == {AUTO_RESTART}
-        is_optional = request.is_optional or (is_known and self._only_delays_restart(request.unit))
+        is_optional = request.is_optional or (is_known and self._only_delays_starts(request.unit))
         is_not_starting = is_optional and not self._start_check.may_come_up(request.unit)
         is_over = has_failed or self._start_wait.is_over(request)
         is_unrequested = self._view.row(request.unit).desired is None
