@@ -431,6 +431,8 @@ class NodePermit:
         self._of(unit).stopped_revision = self._view.row(unit).revision if is_by_hand else 0
         if is_by_hand:
             self._life.restarts.forget(unit)  # the stop job may end before it is observed
+            # The hold's verdict stands even if a provider's barrier adds its own request to the job.
+            self._of(unit).is_stopped_by_hand |= self._view.observed(hold_of(unit)).active == "deactivating"
         self._view.outbox.enqueue([unit])
 
     def stopped_revision(self, unit: UnitName) -> int:
