@@ -175,7 +175,7 @@ class Intents:
         row, me = self._view.row(unit), self._view.me
         has_ended_here = not row.grants and row.failure is not None and row.failure.node == me
         is_here = row.grant_on(me) is not None or has_ended_here or unit in self._view.claimed
-        is_nowhere = is_unplaced(row) or (row.is_floating and not row.running_on)
+        is_nowhere = is_unplaced(row) or (row.is_floating and all(node == me for node in row.running_on))
         return row.desired is not Desired.STOPPED and (is_here or is_nowhere)
 
     def propose(self, unit: UnitName, revision: int, done: Callable[[], None] | None = None) -> None:
