@@ -185,7 +185,10 @@ class StopCauses:
         view, spec, since = self._view, self._view.spec(request.unit), request.since
         if spec is None or since is None or not self._is_before_ours(request):
             return False
-        mirror_stops, bound = self._barriers.mirror_stops, map(bound_of, spec.binds_to)
+        mirror_stops = self._barriers.mirror_stops
+        bound = map(
+            bound_of, () if spec.is_floating else spec.binds_to
+        )  # a floating unit has no such target
         if any(mirror_stops.begun(target) <= since and not view.observed(target).is_up for target in bound):
             return False
         targets = (*map(bound_of, spec.needed), *map(mirror_of, spec.needed))
