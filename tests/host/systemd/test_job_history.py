@@ -9,10 +9,17 @@ from synod.host.systemd.job_history import JOBS_MAX, JobHistory
 def heard(signals: str) -> JobHistory:
     """Take words such as "+7:app" for JobNew, "7:running" for PropertiesChanged and "-7" for JobRemoved.
 
-    "=7" is the PropertiesChanged of a unit that has that job.
+    "=7" is the PropertiesChanged of a unit that has that job. "?" is the agent's request to stop app, and
+    "!" the end of its last request.
     """
-    history = JobHistory()
+    history, request = JobHistory(), 0
     for word in signals.split():
+        if word == "?":
+            request = history.requested("app")
+            continue
+        if word == "!":
+            history.fulfilled("app", request)
+            continue
         if word[0] == "=":
             history.shown(int(word[1:]))
             continue
@@ -51,6 +58,22 @@ def test_a_request_of_the_agent_does_not_hide_an_earlier_merge():
 
 
 HOLD, PENDING = "synod-hold@app.service", "synod-pending@app.target"
+
+
+@pytest.mark.parametrize(
+    ("signals", "foreign"),
+    [
+        (f"? =7 +7:app =8 +8:{HOLD} 8:running 7:running", 0),
+        (f"? =7 +7:app =8 +8:{HOLD} 8:running 7:waiting", 1),  # a user was just before or after the agent
+        (f"? ? =7 +7:app =8 +8:{HOLD} 7:waiting", 0),  # the agent has repeated an unanswered request
+        (f"=7 +7:app =8 +8:{HOLD} ? 7:waiting", 0),  # the hold reports that stop
+        (f"? +6:engine =7 =8 +7:app +8:{HOLD} 7:waiting", 0),
+        (f"+6:engine =7 =8 +7:app +8:{HOLD} ? 7:waiting 7:waiting", 1),
+        (f"? ? +5:app -5 ! ? =7 +7:app =8 +8:{HOLD} 7:waiting", 1),
+    ],
+)
+def test_the_requests_of_the_agent_are_told_from_others(signals, foreign):
+    assert heard(signals).latest("app").foreign_merges == foreign
 
 
 @pytest.mark.parametrize(

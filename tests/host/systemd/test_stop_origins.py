@@ -10,7 +10,7 @@ import pytest
 
 from synod.host.systemd.job_history import JobHistory
 from synod.host.systemd.job_journal import JobJournal
-from synod.host.systemd.stop_origins import find_origin
+from synod.host.systemd.stop_origins import find_origin, was_named
 from synod.host.systemd.unitstate import ListedUnit
 
 pytestmark = pytest.mark.real_clock
@@ -24,6 +24,7 @@ class StoppedApp:
 
     def __init__(self, hold: str, *others: tuple[int, str, str]) -> None:
         self.hold, self.others = hold, others
+        self.bound: list[str] = []
         self.history = JobHistory()
         self.journal = JobJournal(self.list_jobs)
 
@@ -40,7 +41,7 @@ class StoppedApp:
 
     async def properties(self, unit: str) -> dict[str, Any]:
         known = {
-            APP: {"Requires": [ENGINE]},
+            APP: {"Requires": [ENGINE], "BindsTo": self.bound},
             HOLD: {"ActiveState": self.hold, "ActiveEnterTimestamp": 1, "ActiveExitTimestamp": BEGUN},
             "backup.service": {"Conflicts": [APP]},
             "graphical.target": {"AllowIsolate": True},
@@ -88,3 +89,22 @@ async def test_without_a_journal_only_the_queue_counts(
     monkeypatch.setenv("PATH", str(tmp_path))
     assert await find_origin(StoppedApp("deactivating"), APP) is None
     assert (await find_origin(StoppedApp("deactivating", (JOB - 1, ENGINE, "stop")), APP)).source == ENGINE
+
+
+@pytest.mark.parametrize("cause", ["a user", "the agent", "the stop of a dependency", "the end of a device"])
+async def test_only_a_user_names_a_unit_that_the_agent_stops(cause: str) -> None:
+    manager = StoppedApp("inactive")
+    history = manager.history
+    history.requested(APP)
+    history.shown(JOB)
+    history.added(JOB, APP)
+    history.shown(JOB + 1)
+    history.added(JOB + 1, HOLD)
+    if cause == "the agent":
+        history.requested(APP)
+    elif cause == "the stop of a dependency":
+        history.added(JOB + 2, ENGINE)  # in the same batch
+    elif cause == "the end of a device":
+        manager.bound = ["dev-sda.device"]
+    history.changed(JOB, "waiting")
+    assert await was_named(manager, APP, JOB) == (cause == "a user")

@@ -243,3 +243,24 @@ def test_a_node_in_rescue_mode_runs_nothing_and_returns(cluster: Cluster, mode: 
         cluster.wait(lambda: cluster.active(f"{mode}.target") == ["node1"], f"node1 is in {mode} mode")
         cluster.ok("node1", "systemctl", "--no-block", "default")
         cluster.wait(lambda: are_on(["node2"], ["node2"], ["node1", "node2"]), "node1 is back")
+
+
+@BOTH_RELEASES
+@pytest.mark.parametrize("key", ["Requires", "BindsTo"])
+@pytest.mark.parametrize("is_named", [False, True])
+def test_a_request_that_is_merged_into_the_job_of_the_agent_lasts(
+    cluster: Cluster, key: str, is_named: bool
+) -> None:
+    annotation = "[X-Synod]\nNodes=node1\n"
+    units = {
+        "engine.service": SERVICE + annotation,
+        "app.service": f"{SERVICE}{SLOW_STOP}\n{annotation}{key}=engine.service\nAfter=engine.service\n",
+    }
+    with cluster.units(units):
+        cluster.ask("node3", "start", unit="app.service", wait=True)
+        wait = "until [ $(systemctl is-active app) = deactivating ]; do sleep 0.05; done"
+        second = "app" if is_named else "engine"
+        cluster.ok("node1", "sh", "-c", f"systemctl stop --no-block engine; {wait}; systemctl stop {second}")
+        cluster.ask("node1", "stop", unit="engine.service", wait=True)
+        desired = "stopped" if is_named else "started"
+        cluster.wait(lambda: cluster.show("app.service")["desired"] == desired, f"app is {desired}")

@@ -21,11 +21,25 @@ from synod.model.commands import Desired
 from synod.model.unit_state import LocalUnit, bound_of, mirror_of
 from synod.sim.machine.agent import Exited
 from synod.sim.machine.pid1_state import Waiter
-from tests.scenarios.helpers import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u, where
+from synod.sim.machine.unit_files import UnitFile
+from tests.scenarios.helpers import (
+    BOUND_WEB,
+    MSEC,
+    SEC,
+    behave,
+    cluster,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 KEYS = pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
 PROVIDER = LocalUnit(unit=u("db"), active="active")
 BOUND = LocalUnit(unit=bound_of(u("db")), active="active")
+FLOATING = {"instances": None, "is_floating": True}
 
 
 def running(key: str, home: str) -> CheckedWorld:
@@ -210,3 +224,41 @@ def test_a_hold_that_began_to_stop_for_a_replaced_job(has_given_way: bool, desir
     agent.ask(request, lambda status, text: None)
     world.run(SEC)
     assert row(world, "web").desired is desired
+
+
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize("gap_msec", [0, 4, 40, 150])
+@pytest.mark.parametrize("order", ["db web", "web db"])
+@pytest.mark.parametrize("key", ["requires", "binds_to", "requires in both sections"])
+@pytest.mark.parametrize("kind", ["exclusive", "per-node", "floating"])
+def test_a_stop_lasts_if_it_is_merged_with_that_of_the_agent(
+    kind: str, key: str, order: str, gap_msec: int
+) -> None:
+    keys = {"exclusive": {}, "per-node": {"instances": None}, "floating": FLOATING}[kind]
+    provider = FLOATING if kind == "floating" else {}
+    world = cluster(on("db", "c", **provider), on("web", "c", after="db", **{key.split()[0]: "db"}, **keys))
+    if "both" in key:
+        world["c"].files.local = [UnitFile(unit=u("web"), requires=(u("db"),), after=(u("db"),))]
+        world["c"].reload(world["c"].specs)
+    behave(world, "web", stop_usec=200 * MSEC)
+    world.run(SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    calls = []
+    for name in order.split():
+        calls.append(world.systemctl("c", "stop", u(name)))
+        world.run(gap_msec * MSEC)
+    assert [world.wait(call).status for call in calls] == [0, 0]
+    assert systemctl(world, "c", "start", "db").status == 0
+    world.run(2 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("c", "")
+
+
+def test_a_merged_stop_does_not_undo_a_later_start() -> None:
+    world = running("requires", "c")
+    behave(world, "web", stop_usec=SEC)
+    for name in "db", "web":
+        world.systemctl("c", "stop", u(name))
+        world.run(200 * MSEC)
+    world.synodctl("a", StartUnits(unit=u("web"), is_waiting=False))
+    comes_back(world)

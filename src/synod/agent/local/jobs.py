@@ -259,21 +259,27 @@ class JobRunner:
         self._feed(StopFollowed(unit=unit, origin=origin, is_named=bool(is_named)))
 
     async def _run(self, effect: RunJob) -> None:
-        result, text = await self._outcome(effect)
+        result, text, job_id = await self._outcome(effect)
         if result == "frozen" and effect.verb in ("stop", "restart"):
             with contextlib.suppress(SynodError):  # a unit in a frozen slice stays frozen
                 await self._manager.thaw_unit(effect.unit)
-                result, text = await self._outcome(effect)
+                result, text, job_id = await self._outcome(effect)
         is_refused = result == "error" or result in _REFUSALS
         if effect.verb == "stop" and is_refused and (await self.read(effect.unit)).is_up:
             await asyncio.sleep(RETRY_SEC)  # the engine repeats such a stop at once
+        is_named = False
+        if (effect.verb, result) == ("stop", "done") and subject_of(effect.unit) == effect.unit:
+            with contextlib.suppress(SynodError):
+                is_named = await stop_origins.was_named(self._manager, effect.unit, job_id)
         is_unread = result == "done" and effect.unit.startswith(_LEAVES_NOTHING)
         unit = LocalUnit(unit=effect.unit) if is_unread else await self.read(effect.unit)
         if effect.unit in self._prepared:  # only after the read, because dependents wait for its result
             self._prepared.pop(effect.unit).set()
-        self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))
+        self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text, is_named=is_named))
 
-    async def _outcome(self, effect: RunJob) -> tuple[str, str]:
+    async def _outcome(self, effect: RunJob) -> tuple[str, str, int]:
+        """Return the result and the text for JobDone, and the id of the job, or 0."""
+
         def enqueued(stopped: tuple[UnitName, ...]) -> None:
             if units := tuple(unit for unit in stopped if subject_of(unit) == unit):
                 self._feed(StopPropagated(job=effect.job, units=units))
@@ -292,16 +298,17 @@ class JobRunner:
             else:
                 job = await calls[effect.verb](effect.unit, urgent=effect.unit.startswith(_URGENT))
         except JobMissedError as error:
-            return "missed", str(error)
+            return "missed", str(error), 0
         except (IndefiniteError, NotDeliveredError) as error:
-            return "unknown", str(error)
+            return "unknown", str(error), 0
         except SynodError as error:
             is_inapplicable = isinstance(error, CallError) and error.name == _NOT_APPLICABLE
-            return "inapplicable" if is_inapplicable and effect.verb == "reload" else "error", str(error)
+            return "inapplicable" if is_inapplicable and effect.verb == "reload" else "error", str(error), 0
+        text = _REFUSALS.get(job.result, "")
         if job.result == "dependency":
             with contextlib.suppress(SynodError):
-                return job.result, await stop_origins.find_failed_requirement(self._manager, effect.unit)
-        return job.result, _REFUSALS.get(job.result, "")
+                text = await stop_origins.find_failed_requirement(self._manager, effect.unit)
+        return job.result, text, job.job_id
 
     async def read(self, unit: UnitName) -> LocalUnit:
         """Read a unit and its parts. It is inactive if PID 1 does not know it, unclear if a query fails."""

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from synod.base.ids import UnitName
 from synod.engine.context.job_tracker import OnDone
 from synod.engine.context.view import NodeView
+from synod.engine.protocol.events import JobDone
 from synod.model.unit_state import DOWN_JOBS
 
 
@@ -20,6 +21,22 @@ class Stops:
         """``is_clear`` tells whether a unit's dependents let it stop (dependencies/stop_barrier.py)."""
         self._view = view
         self._is_clear = is_clear
+        self._on_named: Callable[[UnitName, int], None] = lambda _unit, _revision: None
+
+    def observe(self, on_named: Callable[[UnitName, int], None]) -> None:
+        """Report each stop that a user has requested too, with the unit's revision when its job began."""
+        self._on_named = on_named
+
+    def _request(self, unit: UnitName, on_done: OnDone | None) -> int:
+        revision = self._view.row(unit).revision
+
+        def ended(done: JobDone) -> None:
+            if done.is_named:
+                self._on_named(unit, revision)
+            if on_done is not None:
+                on_done(done)
+
+        return self._view.jobs.stop(unit, ended)
 
     def is_due(self, unit: UnitName, *, cancels_start: bool = False) -> bool:
         """Whether a stop job would bring a unit nearer to being down."""
@@ -52,7 +69,7 @@ class Stops:
         """
         self.stop_parts(unit)
         if self.is_due(unit, cancels_start=cancels_start) and (not is_ordered or self._is_clear(unit)):
-            return self._view.jobs.stop(unit, on_done)
+            return self._request(unit, on_done)
         return None
 
     def force(self, unit: UnitName, on_done: OnDone | None = None) -> int | None:
@@ -64,7 +81,7 @@ class Stops:
         has_dependents = unit in view.state.rows and view.observed(unit).is_up
         if unit in view.stop_failed or (has_dependents and not self._is_clear(unit)):
             return None
-        return view.jobs.stop(unit, on_done)
+        return self._request(unit, on_done)
 
     def stop_parts(self, unit: UnitName) -> None:
         """Stop the parts of a unit that is down.

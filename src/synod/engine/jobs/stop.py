@@ -74,6 +74,7 @@ class StopRequests:
         self._exit_reporter = exit_reporter
         self._pending_starts = pending_starts
         self._restart_deps = restart_deps
+        barriers.stops.observe(self._merged)
         self._resumed: dict[UnitName, bool] = view.unit_table()
         """The units that resume() has seen, each with whether it still waits for the origin of a stop."""
         self._committing: dict[int, UnitName] = {}
@@ -201,8 +202,19 @@ class StopRequests:
     def followed(self, event: StopFollowed) -> None:
         """Let a unit be started here again, or stop it for good if a request has named it after all."""
         unit, revision = event.unit, self._causes.unfollow(event.unit, event.origin)
-        if revision is None or not event.is_named:
-            return
+        if revision is not None and event.is_named:
+            self._stop_for_good(unit, revision)
+
+    def _merged(self, unit: UnitName, revision: int) -> None:
+        """Handle a user's request that has shared a stop job with this agent, unless a newer one exists."""
+        view = self._view
+        is_last = view.row(unit).revision == revision and not view.observed(unit).job
+        is_staying = not (view.is_shutting_down or view.is_leaving)
+        is_effective = not view.is_placed(unit) or self._intents.may_request_stop(unit)
+        if unit in view.specs and is_last and is_staying and is_effective:
+            self._stop_for_good(unit, revision)
+
+    def _stop_for_good(self, unit: UnitName, revision: int) -> None:
         if not self._view.is_placed(unit):
             self._per_node.cancel(unit)
         elif not self._intents.is_proposed(unit):

@@ -192,6 +192,8 @@ class JobDone:
     result: str
     unit: LocalUnit
     text: str = ""
+    is_named: bool = False
+    """Whether a user has also requested this stop job, which is done. PID 1 merges such requests."""
 
     @property
     def refusal(self) -> str:

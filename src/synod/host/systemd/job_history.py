@@ -45,10 +45,12 @@ class PastJob:
     """Empty until the job has ended."""
     merges: int = 0
     """How many later transactions were merged into it."""
+    own_requests: int = 0
+    """How many requests of this process for the same unit may have created it, or been merged into it."""
+    is_expected: bool = False
+    """Whether such a request was under way when the job was announced."""
     foreign_merges: int = 0
-    """How many of those came before any request of this process for the same unit."""
-    is_shared: bool = False
-    """Whether this process has made such a request."""
+    """How many transactions those requests do not explain. The first counts only if it has overtaken one."""
 
 
 class JobHistory:
@@ -59,7 +61,9 @@ class JobHistory:
         self._latest: dict[UnitName, PastJob] = {}
         self._shown: dict[int, int] = {}
         """The jobs that only their units have signalled yet, with the number of jobs announced before."""
-        self._highest = self._batch = self._announced = 0
+        self._requests: dict[UnitName, list[int]] = {}
+        """The numbers of this process's stop requests whose jobs have not been seen to end."""
+        self._last_request = self._highest = self._batch = self._announced = 0
         self._is_batch_over = True
 
     def added(self, job_id: int, unit: UnitName) -> None:
@@ -68,8 +72,9 @@ class JobHistory:
         if self._is_batch_over and job_id > self._highest:
             self._batch, self._is_batch_over = self._highest + 1, False
         self._highest = max(self._highest, job_id)
+        own = len(self._requests.get(unit, ()))
         self._jobs[job_id] = self._latest[unit] = PastJob(
-            job_id, unit, self._batch, position=self._announced
+            job_id, unit, self._batch, position=self._announced, own_requests=own, is_expected=own > 0
         )
         self._announced += 1
         shown_at, first = self._shown.pop(job_id, 0), self._latest.get(subject_of(unit))
@@ -89,14 +94,16 @@ class JobHistory:
     def found(self, job_id: int, unit: UnitName, state: str) -> None:
         """Count the merges into a job from now on, even if its JobNew was missed."""
         if job_id not in self._jobs:
-            self._jobs[job_id] = self._latest[unit] = PastJob(job_id, unit, 0, state)
+            own = len(self._requests.get(unit, ()))
+            self._jobs[job_id] = self._latest[unit] = PastJob(job_id, unit, 0, state, own_requests=own)
 
     def changed(self, job_id: int, state: str) -> None:
         """Handle the signal PropertiesChanged of a job."""
         self._is_batch_over = self._is_batch_over or state == "running"
         if (job := self._jobs.get(job_id)) is not None:
             job.merges += job.state == state
-            job.foreign_merges += job.state == state and not job.is_shared
+            foreign = job.merges + (job.is_named and job.is_expected) - job.own_requests
+            job.foreign_merges = max(job.foreign_merges, foreign)
             job.state = state
 
     def removed(self, job_id: int, result: str) -> None:
@@ -112,10 +119,18 @@ class JobHistory:
         self._latest.clear()
         self._shown.clear()
 
-    def requested(self, unit: UnitName) -> None:
-        """Record that this process is about to request a stop job, which may be merged into another."""
+    def requested(self, unit: UnitName) -> int:
+        """Record that this process is about to request a stop job, and return a number for fulfilled()."""
         if unit in self._latest:
-            self._latest[unit].is_shared = True
+            self._latest[unit].own_requests += 1
+        self._last_request += 1
+        self._requests.setdefault(unit, []).append(self._last_request)
+        return self._last_request
+
+    def fulfilled(self, unit: UnitName, request: int) -> None:
+        """Record that the job of a request has ended. PID 1 has then handled the unanswered ones before."""
+        if later := [one for one in self._requests.pop(unit, ()) if one > request]:
+            self._requests[unit] = later
 
     def get(self, job_id: int) -> PastJob | None:
         """Return a job, unless it is unknown or forgotten."""

@@ -115,13 +115,15 @@ class Manager:
         """Like an urgent stop_unit(). ``on_enqueued`` gets the other units that the transaction stops."""
 
         async def enqueue(bus: Bus) -> str:
-            self.history.requested(unit)
             reply = await self._call("EnqueueUnitJob", "sss", unit, "stop", "replace", bus=bus)
             _, path, *_, affected = reply.body
             on_enqueued(tuple(sorted(name for _, _, name, _, kind in affected if kind == "stop")))
             return str(path)
 
-        return await self._await_job(enqueue, urgent=True)
+        request = self.history.requested(unit)
+        job = await self._await_job(enqueue, urgent=True)
+        self.history.fulfilled(unit, request)
+        return job
 
     async def restart_unit(
         self, unit: UnitName, mode: str = "replace", *, urgent: bool = False

@@ -11,7 +11,8 @@ If the agent has missed the signals, the jobs from the time of the stop (job_jou
 transaction.
 
 Even with such a cause a request may name the unit afterwards, as "systemctl stop engine app" does.
-PID 1 merges it into the existing job. From systemd 262 on, one transaction has both jobs.
+PID 1 merges it into the existing job, which may also be the agent's.
+From systemd 262 on, one transaction has both jobs.
 
 Source: systemd.unit(5), "[Unit] Section Options"; org.freedesktop.systemd1(5).
 """
@@ -85,7 +86,7 @@ async def find_origin(manager: Manager, unit: UnitName) -> StopOrigin | None:
             break
         through.append(name)
         step = earlier
-    if step is None or await _was_named(manager, unit, job_id):
+    if step is None or await was_named(manager, unit, job_id):
         return None
     return replace(step, through=tuple(through), job=job_id)
 
@@ -119,25 +120,33 @@ async def follow(manager: Manager, unit: UnitName, origin: StopOrigin) -> bool:
         await manager.list_jobs()
     while True:
         rows = await manager.list_by_names([unit, *origin.busy])
-        if await _was_named(manager, unit, origin.job):
+        if await was_named(manager, unit, origin.job):
             return True
         if not any(0 < row.job_id <= origin.job or row.job_type == "stop" for row in rows):
             return False
         await asyncio.sleep(FOLLOW_SEC)
 
 
-async def _was_named(manager: Manager, unit: UnitName, job_id: int) -> bool:
-    """Whether more transactions were merged into a job than have reached units that could pull it in."""
+async def was_named(manager: Manager, unit: UnitName, job_id: int) -> bool:
+    """Whether more transactions were merged into a stop job than the agent and other units explain.
+
+    Raises the errors of Bus.call().
+    """
     job = manager.history.get(job_id)
-    if job is None or not job.merges:
+    if job is None or not job.foreign_merges:
         return False
-    sources = _listed(await manager.properties(unit), (*_STOPPED_BY, *_CONFLICTS))
+    properties = await manager.properties(unit)
+    sources = _listed(properties, (*_STOPPED_BY, *_CONFLICTS))
     others = sum(
-        one.merges + (one.job_id > job_id and one.batch != job.batch)
+        # The agent's requests follow each other so closely that they can share a batch.
+        one.merges + (one.job_id > job_id and (one.batch != job.batch or job.own_requests > 0))
         for one in manager.history.since(job)
         # Any target may have been isolated.
         if one.unit in sources or (one.unit.endswith(".target") and subject_of(one.unit) == one.unit)
     )
+    if job.is_expected and (bound := sorted(_listed(properties, _BOUND_TO))):
+        # The end of a bound unit also causes a transaction, but that unit gets no job.
+        others += sum(not row.is_running for row in await manager.list_by_names(bound))
     return job.foreign_merges > others
 
 

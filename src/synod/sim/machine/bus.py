@@ -355,7 +355,7 @@ class Bus:
 
     def _follow(self, effect: effects.FollowStop, jobs: list[Job]) -> None:
         services = self._host.services
-        is_named = any(job.unit == effect.unit and job.is_named and not job.is_shared for job in jobs)
+        is_named = any(job.unit == effect.unit and job.is_named for job in jobs)
         is_busy = any(services.last_jobs[job.unit] is job and services.job_of(job.unit) for job in jobs)
         if self._is_out or (is_busy and not is_named):
             self._later(FOLLOW_USEC, lambda: self._follow(effect, jobs))
@@ -367,7 +367,8 @@ class Bus:
     def run(self, effect: effects.RunJob) -> None:
         """Request a job. Calls arrive in the order in which they are made."""
         self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
-        self._later(self._called_until - self._clock.now, lambda: self._call(effect))
+        known = self._host.services.last_jobs.get(effect.unit)
+        self._later(self._called_until - self._clock.now, lambda: self._call(effect, known))
 
     def read_timeout(self, effect: effects.ReadTimeout) -> None:
         """Report the timeout of a unit. The simulated PID 1 does not enforce it."""
@@ -403,7 +404,14 @@ class Bus:
         """Whether PID 1 executes a call."""
         return not self._host.is_reexecuting and self._host.bus_error in (None, BusError.NO_REPLY)
 
-    def _call(self, effect: effects.RunJob) -> None:
+    def _call(self, effect: effects.RunJob, known: Job | None) -> None:
+        """Execute a call. ``known`` was the unit's last job when the call was sent."""
+
+        def ended(result: str) -> None:
+            job = self._host.services.last_jobs.get(effect.unit)
+            is_named = job is not None and (job.is_named or (job.is_by_user and job is not known))
+            self._ended(effect, result, is_named=is_named and effect.verb == "stop")
+
         self._calls[effect.job] = (effect, self._clock.now)
         error = self._host.bus_error
         if self._is_out:
@@ -419,21 +427,19 @@ class Bus:
         else:
             for unit in effect.resets:
                 self._host.services.reset_failed(unit)
-            if effect.verb == "stop" and effect.unit in self._host.services.last_jobs:
-                self._host.services.last_jobs[effect.unit].is_shared = True
             stopped = self._host.services.stopped_with(effect.unit) if effect.verb == "stop" else ()
-            self._host.services.run(effect.verb, effect.unit, lambda result: self._ended(effect, result))
+            self._host.services.run(effect.verb, effect.unit, ended, is_by_user=False)
             if error is None and (units := tuple(unit for unit in stopped if subject_of(unit) == unit)):
                 self.hear(events.StopPropagated(job=effect.job, units=units))
 
-    def _ended(self, effect: effects.RunJob, result: str) -> None:
+    def _ended(self, effect: effects.RunJob, result: str, *, is_named: bool = False) -> None:
         if self._calls.pop(effect.job, None) is None:
             return
         if self._host.is_reexecuting and result != "unknown":
             result = "missed"
-        self._later(self._rng.below(USEC_PER_MSEC), lambda: self._tell(effect, result))
+        self._later(self._rng.below(USEC_PER_MSEC), lambda: self._tell(effect, result, is_named=is_named))
 
-    def _tell(self, effect: effects.RunJob, result: str) -> None:
+    def _tell(self, effect: effects.RunJob, result: str, *, is_named: bool = False) -> None:
         if result == "missed" and self._host.is_reexecuting:
             self._later(RECHECK_USEC, lambda: self._tell(effect, result))
             return
@@ -442,7 +448,8 @@ class Bus:
             self._retry(effect.unit)
         refusal = f"Unit {effect.unit} not found." if known.load == "not-found" else "Operation refused."
         text = refusal if result == "error" else ""
-        self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text))
+        is_named = is_named and result == "done" and not self._is_out
+        self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text, is_named=is_named))
 
     # daemon-reexec
 

@@ -111,7 +111,7 @@ class ServiceManager:
         """Return the origin of a unit's last job, if that is a stop job which no request has named."""
         job = self.last_jobs.get(unit)
         is_canceled = self.is_active(unit) and unit not in self._jobs
-        return None if job is None or is_canceled or (job.is_named and not job.is_shared) else job.origin
+        return None if job is None or is_canceled or job.is_named else job.origin
 
     def is_busy(self) -> bool:
         """Whether any job is queued or running, except Synod's own and those waiting for the cluster."""
@@ -124,7 +124,7 @@ class ServiceManager:
 
     # Requests
 
-    def run(self, verb: str, unit: UnitName, listener: Listener) -> None:
+    def run(self, verb: str, unit: UnitName, listener: Listener, *, is_by_user: bool = True) -> None:
         """Enqueue a job in mode replace. The result is ``error`` for an unknown unit or in a shutdown."""
         is_startable = self._files.get(unit) is not None and self._powered_down is None
         is_refused = unit in self._behaviours and self._behaviours[unit].refused_job == verb
@@ -137,9 +137,13 @@ class ServiceManager:
             self._settle()
             listener("done")
         else:
-            if verb == "stop" == self.job_of(unit):
-                self._jobs[unit].is_named = True
-            self._enqueue({unit: verb}, listener)
+            is_merged = verb == self.job_of(unit)
+            self._transact({unit: verb})
+            job = self._jobs[unit]
+            if verb == "stop" and is_by_user:
+                job.is_named, job.is_by_user = is_merged, job.is_by_user or not is_merged
+            job.listeners.append(listener)
+            self._settle()
 
     def stopped_with(self, unit: UnitName) -> list[UnitName]:
         """List the other units that a stop job would stop now, like the reply to EnqueueUnitJob()."""

@@ -35,9 +35,9 @@ class Job:
     origin: StopOrigin | None = None
     """For a stop job: what host/systemd/stop_origins.py would find when the job is new."""
     is_named: bool = False
-    """Whether a request for the unit was merged into the job."""
-    is_shared: bool = False
-    """Whether the agent has made such a request, so that it cannot notice another."""
+    """Whether a user's request for the unit was merged into the job."""
+    is_by_user: bool = False
+    """Whether a user's request for the unit has created the job."""
 
 
 def merge(known: str | None, verb: str) -> str:
