@@ -203,8 +203,8 @@ class GrantChecker(Checker):
     def _check_conflicts(self, unit: UnitName) -> None:
         """Check that no conflicting unit (Conflicts=) still has processes when a unit starts."""
         for name in self.state.edges.conflicts.get(unit, ()):
-            row = self.state.rows.get(name, Row(unit=name))
-            if row.spec is None or (row.is_wanted and self.state.rows[unit].is_wanted):
+            row, own = (self.state.rows.get(one, Row(unit=one)) for one in (name, unit))
+            if row.spec is None or (row.is_wanted and own.is_wanted):
                 continue  # both were running before the conflict was annotated, so both should run
             for machine in self._machines.values():
                 is_left = machine.is_on and machine.services.is_populated(name)
