@@ -87,6 +87,7 @@ from synod.engine.units.per_node import NodePermit
 from synod.engine.units.reporter import Reporter
 from synod.engine.units.retries import Retries
 from synod.engine.units.rogue import RogueInstances
+from synod.engine.units.set_aside import SetAsideUnits
 from synod.engine.units.spec_drift import SpecDrift
 from synod.engine.units.timers import MissedRuns
 from synod.log.protocol.interface import LogCore
@@ -179,6 +180,7 @@ class Components:
         self.controllers: Final = Controllers(
             view, self.life, self.exclusive, self.per_node, publisher, self.barriers, self.start_check, saved
         )
+        self.set_aside: Final = SetAsideUnits(view, self.life, gates, self.stops, self.per_node)
         self.exit_reporter: Final = ExitReporter(view, self.proposals, saved)
         self.job_notes: Final = JobNotes(view, self.proposals, self.per_node)
         self.health: Final = HealthFailures(

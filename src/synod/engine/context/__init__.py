@@ -5,6 +5,7 @@
 - outbox: the effects of a step, and the units that still need reconciling.
 - timers: when each component has work next.
 - budget: how many of those units one step reconciles.
+- defects: the units that are set aside, because their handling has raised an exception.
 - row_index: the units that a component has to look at, without a scan of all units.
 - job_tracker: this node's requests to PID 1.
 - stops: the one way to stop a unit.

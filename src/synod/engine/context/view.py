@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import Usec
+from synod.engine.context.defects import Defects
 from synod.engine.context.job_tracker import JobTracker
 from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
@@ -69,6 +70,7 @@ class NodeView:
         self.outbox: Final = Outbox(me)
         self.jobs: Final = JobTracker(self.outbox, stops, lambda: self.now, self.observed)
         self.timers: Final = Timers()
+        self.defects: Final = Defects(me, self.outbox, self.timers, lambda: self.now)
         self._unit_tables: Final[list[dict[UnitName, Any]]] = []
         self.now = Usec(0)
         self.state = ClusterState()

@@ -7,6 +7,7 @@ open or close its gate, request a job, or propose a log entry. Start reading at 
 - life_cycle, instance, endings: the state machine of an instance, its record, and why it is down.
 - exclusive, per_node: the permits of units that need a grant, and of units with Instances=all.
 - controllers: passes each unit to the permit of its kind.
+- set_aside: takes the place of the permit after a defect in the handling of a unit.
 - retries, fail_counts: when this node starts an instance again by itself; its failures in the log.
 - unfinished_restarts, oneshots: restarts in progress; per-node units that end with their start.
 - elections: stops the instance of a drained node that keeps a role from moving.

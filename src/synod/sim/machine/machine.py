@@ -124,6 +124,8 @@ class Machine:
         self.run: dict[str, int] = {}
         self.news_usec = NEWS_USEC
         self.journal: list[tuple[int, str, UnitName | None, MessageId | None]] = []
+        self.planted: tuple[type[Exception], ...] = ()
+        """The errors that a test has planted. Any other ends the run, even if the engine has confined it."""
         self.founders: tuple[NodeName, ...] = ()
         self.members: dict[NodeName, RequestedRole] = {}
         """The members of which this node was told when it joined."""
@@ -325,6 +327,7 @@ class Machine:
         clone.is_member, clone.growth_bytes_min = self.is_member, self.growth_bytes_min
         clone.devices, clone.switch_off, clone.members = self.devices, self.switch_off, self.members
         clone.has_power, clone.units_max, clone.turn_usec = self.has_power, self.units_max, self.turn_usec
+        clone.planted = self.planted
         self._network, self._watch, self.devices, self.is_member = Network(clock, rng), watch, {}, False
         if self.agent is not None:
             self.agent.rewire(self._network)
@@ -609,7 +612,10 @@ class Machine:
     def step(self, agent: Agent, event: events.Event) -> tuple[effects.Effect, ...]:
         """Pass an event to the node, and notify the observers."""
         assert agent is self.agent
-        return self._watch.step(self, event)
+        asked, error = self._watch.step(self, event), agent.node.view.defects.last_error
+        if error is not None and not isinstance(error, self.planted):
+            raise error
+        return asked
 
     def note(self, report: effects.Report) -> None:
         """Write a journal record."""

@@ -1,0 +1,155 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Confines a defect in the handling of a unit to that unit (docs/safety.md, 4.12).
+
+All nodes have the same units and the same log, so an exception that ended one agent would end them all. If
+the work for a unit raises, or the unit does not settle within a step, it is *set aside* for RETRY_USEC.
+units/set_aside.py then takes the place of its permit. The components that only follow a unit go on, so that
+its dependents still learn whether it is up.
+
+The effects from before an exception are executed. Their order is safe at every point, because an agent may
+be killed between any two of them.
+
+Nothing that the safety of other units rests on may be confined: the log, the lease, the watchdog, the
+anchors and the deadlines of tickets. An error there ends the agent.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
+from traceback import walk_tb
+from types import TracebackType
+from typing import Final
+
+from synod.base.errors import ReplicaError
+from synod.base.ids import NodeName, UnitName
+from synod.base.messages import PRIORITY_ERROR, MessageId
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.outbox import Outbox
+from synod.engine.context.timers import Timers
+
+RETRY_USEC: Final = Usec(10 * USEC_PER_SEC)
+"""How long a unit is set aside. A defect often depends on a state that passes, and a trial costs little."""
+UNIT_ROUNDS_MAX: Final = 100
+"""The most rounds of one step for which a unit may be queued. A unit settles in about three."""
+FRAMES_MAX: Final = 20
+"""How many of the innermost frames the journal gets. A RecursionError has a thousand."""
+
+
+class UnsettledError(Exception):
+    """A unit has exceeded UNIT_ROUNDS_MAX."""
+
+
+def is_confinable(error: BaseException) -> bool:
+    """Whether an error may be put down to the unit whose handling has raised it."""
+    return isinstance(error, Exception) and not isinstance(error, ReplicaError | MemoryError)
+
+
+class Defects:
+    """The units that are set aside on this node."""
+
+    def __init__(self, me: NodeName, outbox: Outbox, timers: Timers, now: Callable[[], Usec]) -> None:
+        self._me: Final = me
+        self._outbox: Final = outbox
+        self._timers: Final = timers
+        self._now: Final = now
+        self._set_aside: Final[dict[UnitName, str]] = {}
+        self.set_aside: Final[Mapping[UnitName, str]] = self._set_aside
+        """The units, each with a text for the health. The same defect always has the same text."""
+        self.last_error: BaseException | None = None
+        """The simulator raises this, so that a confined defect still fails a run."""
+        self._reported: Final[set[str]] = set()
+        self._rounds: Final[dict[UnitName, int]] = {}
+        self._observer: Callable[[Iterable[UnitName]], None] = lambda _: None
+
+    def observe(self, observer: Callable[[Iterable[UnitName]], None]) -> None:
+        """Call ``observer`` with the units that are taken up again."""
+        self._observer = observer
+
+    def confine(self, *units: UnitName) -> "Confinement":
+        """Return a context manager that ends its block at an exception, and sets these units aside.
+
+        Without a unit only the journal shows the defect, so the caller must have another way to do the work.
+        """
+        return Confinement(self, units)
+
+    def confine_each(
+        self, units: Collection[UnitName], work: Callable[[Collection[UnitName]], object]
+    ) -> None:
+        """Call ``work``, which must be idempotent, for all units. If it raises, call it for each alone."""
+        try:
+            work(units)
+        except Exception as error:
+            if not is_confinable(error):
+                raise
+            self.report(error)
+            for unit in units:
+                with self.confine(unit):
+                    work((unit,))
+
+    def begin_step(self) -> None:
+        """Renew the rounds of all units."""
+        self._rounds.clear()
+
+    def count_round(self, queued: Iterable[UnitName]) -> list[UnitName]:
+        """Return the queued units that have rounds left in this step, and set the others aside."""
+        left = []
+        for unit in queued:
+            rounds = self._rounds[unit] = self._rounds.get(unit, 0) + 1
+            if rounds <= UNIT_ROUNDS_MAX:
+                left.append(unit)
+            else:
+                self.blame((unit,), UnsettledError(f"it was queued {rounds} times in one step"))
+        return left
+
+    def blame(self, units: Collection[UnitName], error: BaseException) -> None:
+        """Set units aside because of an error."""
+        name = self.report(error, next(iter(units), None))
+        for unit in units:
+            if unit not in self._set_aside:
+                self._set_aside[unit] = (
+                    f"A defect of Synod ({name}) has made {self._me} set '{unit}' aside: that node does not "
+                    "start, recover or move the unit until another attempt succeeds. See the journal there."
+                )
+                self._timers.set((self, unit), Usec(self._now() + RETRY_USEC), partial(self._take_up, unit))
+                self._outbox.enqueue([unit])
+
+    def report(self, error: BaseException, unit: UnitName | None = None) -> str:
+        """Write the traceback to the journal, once for each place, and return a name for the defect."""
+        self.last_error = error
+        # traceback.format_exception() would read the source files.
+        frames = [(frame.f_code, line) for frame, line in walk_tb(error.__traceback__)][-FRAMES_MAX:]
+        kind = type(error).__name__
+        name = f"{kind} in {frames[-1][0].co_name}(), line {frames[-1][1]}" if frames else kind
+        if name not in self._reported:
+            self._reported.add(name)
+            lines = [
+                f"The agent goes on after a defect in its handling of {repr(unit) if unit else 'units'}.",
+                "Traceback (most recent call last):",
+                *(f'  File "{code.co_filename}", line {line}, in {code.co_name}' for code, line in frames),
+                f"{kind}: {error}",
+            ]
+            self._outbox.report(MessageId.DEFECT_CONFINED, PRIORITY_ERROR, "\n".join(lines), unit)
+        return name
+
+    def _take_up(self, unit: UnitName) -> None:
+        del self._set_aside[unit]
+        self._outbox.enqueue([unit])
+        self._observer([unit])
+
+
+class Confinement:
+    """The result of ``Defects.confine()``. contextlib's generators would cost four times as much."""
+
+    def __init__(self, defects: Defects, units: tuple[UnitName, ...]) -> None:
+        self._defects = defects
+        self._units = units
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> bool:
+        if error is None or not is_confinable(error):
+            return False
+        self._defects.blame(self._units, error)
+        return True
