@@ -351,10 +351,17 @@ class StartRequests:
         may_skip = not may_check and self._view.is_current
         for request in list(self.waiters.waiting.values()):
             if not (may_skip and request.is_parked and request.unit not in changed):
-                self._reconcile_request(request, may_check=may_check or not request.is_checked)
+                self._reconcile_or_fail(request, may_check=may_check or not request.is_checked)
         self.cancellations.reconcile(self.waiters.waiting)
         self._proposer.unlogged_starts.reconcile(self.waiters.waiting)
         self._view.timers.set(self, self._next_time(), self._time_out)
+
+    def _reconcile_or_fail(self, request: PendingRequest, *, may_check: bool) -> None:
+        with self._view.defects.confine(request.unit):
+            self._reconcile_request(request, may_check=may_check)
+            return
+        if request.client in self.waiters.waiting:
+            self.waiters.end(request, ExitStatus.FAILURE, self._view.defects.set_aside[request.unit])
 
     def _reconcile_request(self, request: PendingRequest, *, may_check: bool) -> None:
         request.unpark()
