@@ -73,12 +73,14 @@ class Observations:
         for unit in (*annotated, *outdated):
             is_running_instance = view.row(unit).is_per_node and view.observed(unit).is_up
             if view.me in view.row(unit).observed or unit in self._omitted or is_running_instance:
-                self.unit_seen(unit)
+                with view.defects.confine(unit):
+                    self.unit_seen(unit)
 
     def report_claims(self) -> None:
         """Queue the states of the instances whose start waits for its claim."""
         for unit in self._per_node.pending_claims:
-            self.unit_seen(unit)
+            with self._view.defects.confine(unit):
+                self.unit_seen(unit)
         self._per_node.claims_reported()
 
     def report_again(self) -> None:
@@ -261,17 +263,18 @@ class Observations:
         unused = dict.fromkeys(filter(self._is_unused, self._changed))
         self._omitted |= unused
         known = ((unit, self._observed[unit]) for unit in self._changed if unit in view.state.rows)
-        to_report = [
-            Observation(
-                unit=unit,
-                active=active,
-                is_stopped=self._is_stopped(unit),
-                oneshot_result=unreported(unit),
-                is_waiting=self._per_node.is_waiting(unit),
-            )
-            for unit, active in known
-            if unit not in unused and self._is_unreported(view.state.rows[unit], active)
-        ]
+        to_report = []
+        for unit, active in known:
+            with view.defects.confine(unit):
+                if unit not in unused and self._is_unreported(view.state.rows[unit], active):
+                    item = Observation(
+                        unit=unit,
+                        active=active,
+                        is_stopped=self._is_stopped(unit),
+                        oneshot_result=unreported(unit),
+                        is_waiting=self._per_node.is_waiting(unit),
+                    )
+                    to_report.append(item)
         self._changed.clear()
         self._changed |= {item.unit: None for item in to_report}
         changed = tuple(item for item in to_report if not self._is_early(item.unit, item.active))
