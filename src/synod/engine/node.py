@@ -13,6 +13,8 @@ these tasks that has pending work:
 An event that only the log handles, such as a heartbeat, skips these rounds if the log does nothing but send
 messages and no timer of a component has expired. So does gossip about a peer on a child.
 
+An exception in the work for a single unit sets it aside (context/defects.py). Any other ends the agent.
+
 Invariants:
 
 - The node decides about a unit from the applied log, the readiness that agents report, its lease and the
@@ -26,10 +28,12 @@ Invariants:
 """
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Final, assert_never
 
+from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import Usec, sooner
@@ -39,14 +43,17 @@ from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.cluster.voters import first_voters
 from synod.engine.components import Components
 from synod.engine.context.budget import UNITS_MAX
+from synod.engine.context.defects import is_confinable
+from synod.engine.context.timers import Action
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.fencing.lease import Lease, LeaseTiming
 from synod.engine.peer_router import PeerRouter
 from synod.engine.protocol import events
-from synod.engine.protocol.effects import Effect, LogClosed
+from synod.engine.protocol.effects import Effect, LogClosed, Reply
 from synod.engine.protocol.messages import LeaseReply
+from synod.engine.protocol.requests import HoldRequest, Request
 from synod.engine.request_router import route_request
 from synod.engine.unit_router import UnitRouter
 from synod.engine.units.instance import RunState
@@ -303,6 +310,7 @@ class Node:
         self.view.set_time(now)
         self._components.proposals.set_time(now)
         self._components.budget.begin_step()
+        self.view.defects.begin_step()
         self._was_complete = self._components.reporter.observations.is_complete
         deadline = self._own_deadline
         is_early = deadline is None or now < deadline
@@ -348,13 +356,15 @@ class Node:
             case events.SiteReceived() | events.SiteLinkLost():
                 components.site.handle(event)
             case events.GateQueued(unit=unit):
-                components.prefetch.gate_queued(unit)
-                components.start_requests.gate_queued(unit)
+                with self.view.defects.confine(unit):
+                    components.prefetch.gate_queued(unit)
+                    components.start_requests.gate_queued(unit)
             case events.JobDropped(unit=unit, is_late=is_late):
-                components.start_requests.cancellations.job_dropped(unit)
-                components.start_requests.restarts.job_dropped(unit, is_late=is_late)
-                components.stop_requests.job_dropped(unit, is_late=is_late)
-                components.per_node.job_dropped(unit)
+                with self.view.defects.confine(unit):
+                    components.start_requests.cancellations.job_dropped(unit)
+                    components.start_requests.restarts.job_dropped(unit, is_late=is_late)
+                    components.stop_requests.job_dropped(unit, is_late=is_late)
+                    components.per_node.job_dropped(unit)
             case (
                 events.PeerStatusChanged()
                 | events.PeerAnsweredProbe()
@@ -410,7 +420,7 @@ class Node:
             case events.ShutdownBegun(is_rescue=is_rescue):
                 components.departure.shutdown.begin(is_rescue=is_rescue)
             case events.RequestReceived(client=client, request=request):
-                route_request(self.view, components, client, request, quorum_problem=self.quorum_problem)
+                self._serve(client, request)
             case events.ClientGone(client=client):
                 components.moves.gone(client)
                 components.rolling.gone(client)
@@ -419,15 +429,36 @@ class Node:
             case _:
                 assert_never(event)
 
+    def _serve(self, client: int, request: Request) -> None:
+        """Handle a request. After a defect about its unit, fail it, but let a stop proceed."""
+        view, unit = self.view, getattr(request, "unit", None)
+        try:
+            route_request(view, self._components, client, request, quorum_problem=self.quorum_problem)
+        except Exception as error:
+            if unit is None or not is_confinable(error):
+                raise
+            view.defects.blame((unit,), error)
+            self._handle(events.ClientGone(client=client))
+            status = ExitStatus.SUCCESS if isinstance(request, HoldRequest) else ExitStatus.OUTCOME_UNKNOWN
+            view.outbox.put(Reply(client=client, status=status, text=view.defects.set_aside[unit]))
+
     def _tick(self) -> None:
         now, deadline = self.view.now, self.log_core.deadline
         if deadline is not None and deadline <= now:
             self._log.post(log_events.Tick())
-        self.view.timers.fire(now)
+        self.view.timers.fire(now, self._run_timer)
         if self._components_deadline is not None and self._components_deadline <= now:
             self._components.tick(now)
         if self.view.is_witness:
             self._log.hand_over_from_witness()
+
+    def _run_timer(self, key: Hashable, action: Action) -> None:
+        """Call an action. If its key is a component and a unit, a defect sets that unit aside."""
+        if isinstance(key, tuple) and key[-1] in self.view.specs:
+            with self.view.defects.confine(key[-1]):
+                action()
+        else:
+            action()
 
     # One round
 
@@ -444,7 +475,7 @@ class Node:
 
     def _reconcile_units(self) -> None:
         """Reconcile the queued units, and the units whose start they affect."""
-        edges, components = self.state.edges, self._components
+        components, defects = self._components, self.view.defects
         # The lease may have aged since the last step, and no unit may start under its former state.
         components.watchdog.refresh()
         queued = self.view.outbox.take_work()
@@ -452,40 +483,60 @@ class Node:
         components.lease_need.note(queued)
         components.anchors.note(queued)
         components.floating.note(queued)
-        components.pending_starts.note(queued)
+        defects.confine_each(queued, components.pending_starts.note)
         # Likewise for the leases of tickets: the start check and stop_lapsed() read their state.
         components.deadman.note(queued)
         self.tiers.subscription.note(queued)
         components.start_requests.note_changed(queued)
-        touched = components.budget.admit(queued, self._is_urgent, are_changed=True)
+        touched = components.budget.admit(defects.count_round(queued), self._is_urgent, are_changed=True)
         affected = touched | components.budget.take_dependents()
         for unit in touched:
-            components.mirrors.reconcile(unit)
-            components.start_requests.stale_awaits.reconcile(unit)
-            components.start_requests.restarts.reconcile(unit)
-            affected |= components.start_check.affected_by(unit)
+            with defects.confine(unit):
+                components.mirrors.reconcile(unit)
+                components.start_requests.stale_awaits.reconcile(unit)
+                components.start_requests.restarts.reconcile(unit)
+            with defects.confine(unit):
+                affected |= components.start_check.affected_by(unit)
             spec = self.view.spec(unit)
             pulled_in = spec.pulled_in if spec is not None else ()
-            for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
-                components.mirrors.reconcile(provider)
+            for provider in dict.fromkeys((*pulled_in, *self.state.edges.bound_to.get(unit, ()))):
+                with defects.confine(provider):
+                    components.mirrors.reconcile(provider)
         around = components.budget.admit(affected, self._is_urgent_dependent, are_changed=False)
         components.floating.wake(filter(self.view.is_floating, around))
         # Detect a user's stop of a waiting unit before the life cycle can start that unit.
-        components.pending_starts.reconcile(around)
+        defects.confine_each(around, components.pending_starts.reconcile)
         if self.view.is_current:
-            components.stop_requests.resume(around)
+            self._reconcile_current(touched, around)
+        elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
             for unit in around:
+                with defects.confine(unit):
+                    components.exclusive.stop_for_lease(unit)
+        components.controllers.reconcile_independent(around)
+        components.controllers.stop_lapsed(around)
+        if defects.set_aside:
+            components.set_aside.reconcile(around | queued, is_armed=components.watchdog.may_fire)
+        defects.confine_each(affected | queued, components.outages.note)
+
+    def _reconcile_current(self, touched: dict[UnitName, None], around: dict[UnitName, None]) -> None:
+        """Do the part of _reconcile_units() that needs a current state. ``around`` adds the dependents."""
+        components, defects = self._components, self.view.defects
+        defects.confine_each(around, components.stop_requests.resume)
+        for unit in around:
+            with defects.confine(unit):
                 # Check for an exit before the life cycle can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
                 components.first_checks.reconcile(unit)
                 components.health.reconcile(unit)
-            components.data.reconcile(around)
-            components.disks.reconcile(around, is_quorate=self.log_core.quorate)
-            for unit in around:
-                components.controllers.reconcile(unit)
+        defects.confine_each(around, components.data.reconcile)
+        defects.confine_each(around, partial(components.disks.reconcile, is_quorate=self.log_core.quorate))
+        for unit in around:
+            components.controllers.reconcile(unit)
+            with defects.confine(unit):
                 components.rechecks.reconcile(unit)
                 components.reporter.observations.note_waiting(unit)
-            for unit in touched:
+        for unit in touched:
+            with defects.confine(unit):
                 components.drift.reconcile(unit)
                 components.missed_runs.note(unit)
                 components.stop_failures.reconcile(unit)
@@ -494,12 +545,6 @@ class Node:
                 # Only after the life cycle has had its turn is it known that a unit stays down.
                 if components.per_node.is_handled(unit):
                     components.reporter.observations.stays_down(unit)
-        elif self.view.must_stop_exclusive and self.view.are_units_read and components.watchdog.may_fire:
-            for unit in around:
-                components.exclusive.stop_for_lease(unit)
-        components.controllers.reconcile_independent(around)
-        components.controllers.stop_lapsed(around)
-        components.outages.note(affected | queued)
 
     def _is_urgent(self, unit: UnitName) -> bool:
         """Whether a unit must not be postponed (docs/safety.md, 3.21)."""

@@ -177,7 +177,8 @@ class PeerRouter:
         if message.is_up:
             components.barriers.advance_served()  # a provider whose barrier ended early may be up again
         elif is_new and message.is_stopping:
-            components.mirrors.stopping(message.unit)
+            with self._view.defects.confine(message.unit):
+                components.mirrors.stopping(message.unit)
 
     def _receive_direct(  # noqa: C901 (a table, one case per kind)
         self, peer: NodeName, message: Relayable | Safety, *, by: NodeName
@@ -196,13 +197,16 @@ class PeerRouter:
                 # Until the units are read, a reply that no dependent runs here could be false. The peer
                 # retries.
                 if components.reporter.observations.is_complete:
-                    components.barriers.serve(peer, message)
+                    with self._view.defects.confine(message.unit):
+                        components.barriers.serve(peer, message)
             case BarrierDone():
-                components.barriers.receive_done(peer, message)
+                with self._view.defects.confine(message.unit):
+                    components.barriers.receive_done(peer, message)
             case Offers():
                 components.floating.contacts.receive(peer, message)
             case RemoteJob():
-                components.remote_jobs.execute(peer, message)
+                with self._view.defects.confine(message.unit):
+                    components.remote_jobs.execute(peer, message)
             case RemoteJobDone():
                 components.remote_jobs.receive_done(peer, message)
             case LeaseRequest() if peer not in self._view.connected:

@@ -7,6 +7,7 @@ from typing import assert_never
 
 from synod.base.ids import UnitName
 from synod.engine.components import Components
+from synod.engine.context.defects import Confinement
 from synod.engine.context.view import NodeView
 from synod.engine.protocol import events
 from synod.model.spec import UnitSpec
@@ -32,20 +33,24 @@ class UnitRouter:
             case events.UnitRefreshed(refresh_id=refresh_id, unit=unit, origin=origin):
                 self._observe(unit)
                 if origin is not None:
-                    components.stop_requests.origin_found(unit.unit, origin)
+                    with self._confine(unit):
+                        components.stop_requests.origin_found(unit.unit, origin)
                 self._view.jobs.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit):
                 self._observe(unit)
                 # The job tracker must forget the job last, because the next two checks query it for the
                 # job's type.
-                components.stop_failures.job_done(job, result, unit)
-                if self._view.jobs.is_automatic_start(job):
-                    components.start_requests.stale_awaits.start_ended(unit.unit)
+                with self._confine(unit):
+                    components.stop_failures.job_done(job, result, unit)
+                    if self._view.jobs.is_automatic_start(job):
+                        components.start_requests.stale_awaits.start_ended(unit.unit)
                 # If the read was refused too, the refusal says nothing about the unit, and the job is lost.
                 is_lost = result == "error" and unit.is_unclear
                 done = replace(event, result="unknown") if is_lost else event
-                components.job_notes.job_done(self._view.jobs.verb(job), done)
-                self._view.jobs.job_done(done)
+                with self._confine(unit):
+                    components.job_notes.job_done(self._view.jobs.verb(job), done)
+                with self._confine(unit):
+                    self._view.jobs.job_done(done)
             case events.SpecsLoaded(specs=specs, units=units, errors=errors, started=started):
                 components.late.loaded(started)
                 components.data.load(event.services)
@@ -91,11 +96,23 @@ class UnitRouter:
         versions = (one.get(unit) for unit in changed for one in (view.specs, specs))
         return [*changed, *(name for spec in versions if spec is not None for name in spec.named)]
 
+    def _confine(self, unit: LocalUnit) -> Confinement:
+        return self._view.defects.confine(subject_of(unit.unit))
+
     def _observe(self, unit: LocalUnit) -> None:
+        """Record a state. The watchdog relies on that, so an error on the way there is not confined."""
         was_stopping = self._view.observed(unit.unit).job == "stop"
         unit = self._components.stop_failures.proofs.observe(unit)
-        self._components.first_checks.observe(unit)
+        subject = subject_of(unit.unit)
+        with self._view.defects.confine(subject):
+            self._components.first_checks.observe(unit)
         self._view.set_observed(unit)
+        with self._view.defects.confine(subject):
+            self._follow(unit, was_stopping=was_stopping)
+        self._view.outbox.enqueue([subject])
+        self._components.barriers.advance_served()
+
+    def _follow(self, unit: LocalUnit, *, was_stopping: bool) -> None:
         is_over = self._view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
         # If the unit's hold is still stopping, the unit's stop job was canceled before it could run. That is
         # not a failed stop.
@@ -108,8 +125,6 @@ class UnitRouter:
             self._components.stop_failures.other_stop_ended(unit.unit)
         self._components.late.seen(unit)
         self._components.reporter.observations.unit_seen(unit.unit)
-        self._view.outbox.enqueue([subject_of(unit.unit)])
-        self._components.barriers.advance_served()
 
 
 def _differing(old: Mapping[UnitName, object], new: Mapping[UnitName, object]) -> list[UnitName]:

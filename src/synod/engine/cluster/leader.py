@@ -85,8 +85,10 @@ class Expiry:
             self._long_retries = {
                 key: count for key, count in self._long_retries.items() if self._view.row(key[0]).fail_counts
             }
-            rows = map(self._view.row, self._timed.read())
-            self._timeouts = dict(command for row in rows for command in self._find(row))
+            self._timeouts = {}
+            for unit in self._timed.read():
+                with self._view.defects.confine(unit):
+                    self._timeouts.update(self._find(self._view.row(unit)))
             self._since = {command: self._since.get(command, now) for command in self._timeouts}
         for command, since in self._since.items():
             if since + self._timeouts[command] <= now:

@@ -16,6 +16,7 @@ from synod.engine.context.budget import PAUSE_USEC
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.row_index import RowIndex
 from synod.engine.context.view import NodeView
+from synod.model.commands import Plan
 from synod.model.node_checks import concerned_by
 from synod.model.rows import Row
 from synod.model.state import Change
@@ -58,6 +59,7 @@ class Planning:
         self._ripe_at: dict[Route, Usec] = {}
         """When FailbackDelaySec= ends, for the routes that are still delayed. A new leader begins again."""
         self._ripe: dict[Route, None] = {}
+        view.defects.observe(self._mark)
 
     @property
     def is_failback_delayed(self) -> bool:
@@ -109,7 +111,6 @@ class Planning:
 
     def reconcile(self) -> None:
         """Plan the next piece, unless an earlier plan is still unsettled."""
-        state = self._view.state
         if not self._view.is_leading:
             if self._ripe_at:
                 self._set_delays({})
@@ -119,13 +120,13 @@ class Planning:
         if self._proposals.is_pending(self) or is_pausing or self._view.awaits_upgrade:
             return
         if self._unplanned and not self._rest:
-            self._time_failbacks()
-            rows = (state.rows[unit] for unit in concerned(state, self._unplanned) if unit in state.rows)
-            self._unplanned, self._rest = {}, [row.unit for row in in_turn(rows)]
+            with self._view.defects.confine(*self._with_delay.read()):
+                self._time_failbacks()
+            units, self._unplanned = self._unplanned, {}
+            self._view.defects.confine_each(units, self._add_to_pass)
         if not self._rest:
             return
-        piece = self._take_piece()
-        draft = plan(state, piece, self._placed.read, self._ripe)
+        piece, draft = self._plan(self._take_piece())
         if draft is None:
             if self._rest or self._unplanned:
                 self._view.timers.set(self, Usec(self._view.now + PAUSE_USEC))
@@ -137,6 +138,24 @@ class Planning:
                 self._rest = []
 
         self._proposals.ensure(self, draft, settled, timeout_usec=TIMEOUT_USEC)
+
+    def _add_to_pass(self, units: Iterable[UnitName]) -> None:
+        state = self._view.state
+        rows = (state.rows[unit] for unit in concerned(state, units) if unit in state.rows)
+        self._rest = list(dict.fromkeys([*self._rest, *(row.unit for row in in_turn(rows))]))
+
+    def _plan(self, piece: list[UnitName]) -> tuple[list[UnitName], Plan | None]:
+        """Plan a piece, and return it with its plan. After a defect, return its second half to the pass.
+
+        The planner changes nothing, so this may be repeated until a single unit is left to set aside.
+        """
+        with self._view.defects.confine(*(piece if len(piece) == 1 else ())):
+            return piece, plan(self._view.state, piece, self._placed.read, self._ripe)
+        if len(piece) == 1:
+            return piece, None
+        half = len(piece) // 2
+        self._rest = piece[half:] + self._rest
+        return self._plan(piece[:half])
 
     def _take_piece(self) -> list[UnitName]:
         """Remove and return the first units of the pass.

@@ -21,6 +21,10 @@ def first_after(now: Usec, moments: Iterable[Usec | None]) -> Usec | None:
     return min([moment for moment in moments if moment is not None and moment > now], default=None)
 
 
+def _call(_: Hashable, action: Action) -> None:
+    action()
+
+
 class _Timer(NamedTuple):
     at: Usec
     number: int
@@ -71,8 +75,11 @@ class Timers:
             heappop(self._heap)
         return self._heap[0].at if self._heap else None
 
-    def fire(self, now: Usec) -> None:
-        """End the timers that are due, and call their actions. What those set waits for the next call."""
+    def fire(self, now: Usec, run: Callable[[Hashable, Action], object] = _call) -> None:
+        """End the timers that are due, and pass each key and action to ``run``.
+
+        A timer that an action sets waits for the next call.
+        """
         due = []
         while self._heap and self._heap[0].at <= now:
             due.append(heappop(self._heap))
@@ -80,7 +87,7 @@ class Timers:
             if self._is_running(timer):
                 _, action = self._running.pop(timer.key)
                 if action is not None:
-                    action()
+                    run(timer.key, action)
 
     def _is_running(self, timer: _Timer) -> bool:
         known = self._running.get(timer.key)

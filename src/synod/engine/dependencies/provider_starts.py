@@ -84,12 +84,13 @@ class ProviderStarts:
             self._boots, self._retries, before = boots, {}, {}
         self._retries = {unit: one for unit, one in self._retries.items() if self._still_count(unit, one)}
         for row in self._watched():
-            if (lacking := providers.lacking(row)) and self._is_waiting(row):
-                revision = max(one.revision for one in lacking)
-                command = StartProviders(unit=row.unit, node=view.me, revision=revision)
-                is_new = any(providers.untried_nodes(row, one) for one in lacking)
-                pause = pause_usec(0 if is_new else self._retries.get(row.unit, _Retries()).count)
-                self._due[command] = before.get(command, Usec(view.now + pause))
+            with view.defects.confine(row.unit):
+                if (lacking := providers.lacking(row)) and self._is_waiting(row):
+                    revision = max(one.revision for one in lacking)
+                    command = StartProviders(unit=row.unit, node=view.me, revision=revision)
+                    is_new = any(providers.untried_nodes(row, one) for one in lacking)
+                    pause = pause_usec(0 if is_new else self._retries.get(row.unit, _Retries()).count)
+                    self._due[command] = before.get(command, Usec(view.now + pause))
 
     def _watched(self) -> Iterator[Row]:
         view = self._view

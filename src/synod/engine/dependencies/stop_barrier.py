@@ -458,9 +458,11 @@ class StopBarriers:
     def advance_served(self) -> None:
         """Advance every served barrier: its dependents may be down by now, or have another provider."""
         for unit in list(self._unawaited):
-            self._repeat_unawaited_stop(unit)
+            with self._view.defects.confine(unit):
+                self._repeat_unawaited_stop(unit)
         for served in list(self._served.values()):
-            self._serve_further(served)
+            with self._view.defects.confine(served.unit):
+                self._serve_further(served)
 
     def _serve_further(self, served: _ServedBarrier) -> None:
         view = self._view
@@ -599,13 +601,15 @@ class StopBarriers:
             # A node in contact will reply, so skip its barrier to save time.
             expects_reply = view.me in raised.missing or any(map(view.is_in_contact, raised.missing))
             if raised.missing and (not expects_reply or raised.unit in view.overdue):
-                self._progress(raised)
+                with view.defects.confine(raised.unit):
+                    self._progress(raised)
         for key, served in list(self._served.items()):
             if self._boot(served.peer) != served.boot:
                 del self._served[key]
                 self._view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
             elif served.awaits_log or served.spared:
-                self._serve_further(served)
+                with view.defects.confine(served.unit):
+                    self._serve_further(served)
 
     def _boot(self, node: NodeName) -> str:
         row = self._view.state.nodes.get(node)

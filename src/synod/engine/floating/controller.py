@@ -153,7 +153,8 @@ class FloatingUnits:
         due = list(filter(self._due.__contains__, self._groups))
         self._due = {group: self._due[group] - 1 for group in due if self._due[group] > 1}
         for group in due:
-            self._update(group, is_informed=is_informed)
+            with view.defects.confine(*group.specs):
+                self._update(group, is_informed=is_informed)
         nodes = (name for names in dict.fromkeys(self._audiences.values()) for name in names)
         self._wake_at(self.contacts.publish(tuple(self._offers.values()), nodes))
         for group in due:

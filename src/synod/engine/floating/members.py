@@ -98,6 +98,8 @@ class Members:
         has_files = own is not None and own.is_floating and unit not in view.errors
         if not has_files or view.has_outdated_files or view.observed(unit).load == "masked":
             return False
+        if unit in view.defects.set_aside:
+            return False
         here = self._checks.here(self._checks.awaited)
         return not (self._retries.is_pausing(unit) or obstacle(view.state, view.row(unit), here))
 
@@ -181,8 +183,10 @@ class Members:
                     unwanted[unit] = None
         self.stop(specs, unwanted)
         for unit, spec in specs.items():
-            if unit not in unwanted:
-                self._run(unit, is_unblocked=fitness[unit] is Fitness.READY and self._is_next(spec, fitness))
+            if unit not in unwanted and unit not in self._view.defects.set_aside:
+                with self._view.defects.confine(unit):
+                    is_unblocked = fitness[unit] is Fitness.READY and self._is_next(spec, fitness)
+                    self._run(unit, is_unblocked=is_unblocked)
 
     def _has_lost_provider(
         self, spec: UnitSpec, specs: Collection[UnitName], unwanted: Collection[UnitName]
@@ -266,10 +270,18 @@ class Members:
             later = (*edges.before.get(unit, ()), *edges.needed_by.get(unit, ()))
             if not self.is_alive(unit):
                 if self._life.find(unit) is not None and unit not in self._life.granted:
-                    self._life.advance(self._life.instance(unit), self, Goal.STOP)
+                    self._stop(unit)
             elif not any(
                 one in units and order[one] > order[unit] and self._is_in_the_way(one) for one in later
             ):
+                self._stop(unit)
+
+    def _stop(self, unit: UnitName) -> None:
+        """A unit that is set aside stops too, because another node may hold its group by now."""
+        with self._view.defects.confine(unit):
+            if unit in self._view.defects.set_aside:
+                self._barriers.stops.demand(unit)
+            else:
                 self._life.advance(self._life.instance(unit), self, Goal.STOP)
 
     def _is_in_the_way(self, unit: UnitName) -> bool:

@@ -11,7 +11,7 @@ from synod.engine.context.row_index import RowIndex
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Prepare
 from synod.engine.protocol.messages import PrefetchHint
-from synod.model.commands import SetDesired
+from synod.model.commands import Desired, SetDesired
 from synod.planner.units.plan import start_with_grants
 
 
@@ -38,10 +38,10 @@ class Prefetch:
         """Return the command that starts a unit, with the grants that follow from the current state."""
         state = self._view.state
         if self._planned is None or (self._planned.unit, self._planned_at) != (unit, state.applied):
-            self._planned, self._planned_at = (
-                start_with_grants(state, unit, self._view.me, self._placed.read),
-                state.applied,
-            )
+            self._planned = SetDesired(unit=unit, desired=Desired.STARTED, node=self._view.me)
+            self._planned_at = state.applied
+            with self._view.defects.confine():  # the leader's next plan finds the unit that is at fault
+                self._planned = start_with_grants(state, unit, self._view.me, self._placed.read)
         return self._planned
 
     def receive(self, message: PrefetchHint) -> None:

@@ -29,6 +29,7 @@ from synod.api.replies import (
 from synod.base.exits import ExitStatus
 from synod.base.ids import SITE_TOKEN_PREFIX, NodeName, UnitName
 from synod.base.links import split_addresses
+from synod.engine.alarms import unnamed_defects
 from synod.engine.cluster.link_status import LinkStatus
 from synod.engine.cluster.suspicion import KERNEL, KEY_GENERATION, OS, VERSION
 from synod.engine.fencing.data_proof import lock_warnings
@@ -261,6 +262,7 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     """
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_unproved_stops(node), *tier_warnings(node), *_retained_locks(node), *_lag_warnings(node))
+    troubles += tuple(node.view.defects.set_aside[unit] for unit in unnamed_defects(node.view))
     if node.log_core.quorate:
         troubles += (*site_warnings(node.state), *copy_warnings(node.state), *_bus_warnings(node))
         troubles += (

@@ -24,7 +24,24 @@ UNKNOWN: Final = "unknown"
 
 
 def describe_unit(node: Node, row: Row) -> UnitInfo:
-    """Return the unit's object of ``list-units`` (synod-json(7))."""
+    """Return the unit's object of ``list-units`` (synod-json(7)). A defect hides no other unit."""
+    try:
+        return _describe_unit(node, row)
+    except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
+        defect = node.view.defects.report(error, row.unit)
+    return {
+        "unit": row.unit,
+        "desired": row.desired.value if row.desired is not None else "stopped",
+        "instances": [{"node": name, "state": UNKNOWN, "role": ""} for name in sorted(row.hosts())],
+        "placed_on": sorted(row.hosts()),
+        "conflict": False,
+        "reason": f"{row.unit} has an unknown state because of a defect of Synod ({defect})",
+        "failed": False,
+        "health": Health.CRITICAL.word,
+    }
+
+
+def _describe_unit(node: Node, row: Row) -> UnitInfo:
     surplus = adoption.surplus(row, node.state.nodes, node.state.specs)
     is_stuck = any(
         alarm.unit == row.unit and alarm.kind is AlarmKind.STOP_FAILED for _, alarm in node.state.alarms

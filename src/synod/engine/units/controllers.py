@@ -49,6 +49,14 @@ class Controllers:
 
     def reconcile(self, unit: UnitName) -> None:
         """Reconcile one unit of this node by its adopted annotation, and publish whether it is up."""
+        defects = self._view.defects
+        if unit not in defects.set_aside:
+            with defects.confine(unit):
+                self._pass_to_permit(unit)
+        with defects.confine(unit):
+            self._publisher.reconcile(unit)
+
+    def _pass_to_permit(self, unit: UnitName) -> None:
         spec = self._view.spec(unit)
         if unit in self._barriers.stopped_by and self._runs_again(unit):
             self._barriers.forget_stopped_by(unit)
@@ -60,7 +68,6 @@ class Controllers:
             self.per_node.forget(unit)
         else:
             self.per_node.reconcile(unit)
-        self._publisher.reconcile(unit)
 
     def reconcile_independent(self, units: dict[UnitName, None]) -> None:
         """While the state is not current, reconcile those of the units that do not need it to be."""
@@ -73,10 +80,11 @@ class Controllers:
         for unit in self._view.lapsed:
             if unit not in units or not self._view.are_units_read:
                 continue
-            if unit in self.exclusive.granted():
-                self.exclusive.stop_for_lease(unit)
-            else:
-                self.per_node.stop_until_allowed(unit)
+            with self._view.defects.confine(unit):
+                if unit in self.exclusive.granted():
+                    self.exclusive.stop_for_lease(unit)
+                else:
+                    self.per_node.stop_until_allowed(unit)
 
     def _runs_again(self, unit: UnitName) -> bool:
         """Whether a unit that was stopped with its provider is running again, however it was started."""
