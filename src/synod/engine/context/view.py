@@ -101,6 +101,8 @@ class NodeView:
         """Whether the annotations and units were read from PID 1, which reports changes from then on."""
         self._observed: Final[dict[UnitName, LocalUnit]] = {}
         self._live: Final[dict[UnitName, None]] = {}
+        self._live_exclusive: Final[dict[UnitName, None]] = {}
+        """The live units that are annotated here and exclusive."""
         self._stopping: Final[dict[UnitName, None]] = {}
         self.observed_units: Final[Mapping[UnitName, LocalUnit]] = self._observed
         self.live_units: Final[Mapping[UnitName, None]] = self._live
@@ -169,6 +171,14 @@ class NodeView:
             index.note(units)
             for unit in removed:
                 index.discard(unit)
+        self._sort_live(filter(self._live.__contains__, units))
+
+    def _sort_live(self, units: Iterable[UnitName]) -> None:
+        for unit in units:
+            if unit in self._live and unit in self.specs and self.is_exclusive(unit):
+                self._live_exclusive[unit] = None
+            else:
+                self._live_exclusive.pop(unit, None)
 
     def set_has_log(self) -> None:
         """Record that the log has delivered an entry or a snapshot."""
@@ -185,6 +195,7 @@ class NodeView:
     def set_specs(self, specs: Mapping[UnitName, UnitSpec], errors: Mapping[UnitName, str]) -> None:
         """Replace this node's annotations, and the errors in them."""
         self.specs, self.errors = specs, errors
+        self._sort_live(self._live)
 
     def set_triggers(self, triggers: Mapping[UnitName, tuple[UnitName, ...]]) -> None:
         """Replace the timers, sockets and paths that activate each unit."""
@@ -201,6 +212,7 @@ class NodeView:
             self._live.pop(unit.unit, None)
         else:
             self._live[unit.unit] = None
+        self._sort_live((unit.unit,))
         if unit.is_inert:
             self.frozen_units[unit.unit] = None
         else:
@@ -711,8 +723,8 @@ class NodeView:
         """
         if self.enforced_locks:
             return True
-        live = (unit for unit in self._live if not self.is_released(unit))
-        return self._has_exclusive(live, ignored) or self._has_exclusive(self.jobs.stale, ignored)
+        is_live = any(unit not in ignored and not self.is_released(unit) for unit in self._live_exclusive)
+        return is_live or self._has_exclusive(self.jobs.stale, ignored)
 
     @property
     def _ends_many_addresses(self) -> bool:
