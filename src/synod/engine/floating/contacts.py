@@ -191,8 +191,8 @@ class Contacts:
     def publish(self, offers: tuple[Offer, ...], nodes: Iterable[NodeName]) -> int | None:
         """Send the offers to these nodes and to those that have sent any. Return when to call this again."""
         view, due = self._view, list[int]()
-        if offers != self._offers:
-            self._offers, self.sequence = offers, self.sequence + 1
+        if offers is not self._offers:  # most steps repeat the tuple, and must not compare its items
+            self._offers, self.sequence = offers, self.sequence + (offers != self._offers)
         for name in dict.fromkeys((*nodes, *(name for name, one in self._peers.items() if one.is_heard))):
             peer = self._peer(name)
             if not view.is_reachable(name):

@@ -95,6 +95,8 @@ class FloatingUnits:
         self._offers: dict[_Group, Offer] = {}
         self._audiences: dict[_Group, tuple[NodeName, ...]] = {}
         """The nodes that need the offer of each group."""
+        self._published: tuple[tuple[Offer, ...], list[NodeName]] = (), []
+        """All offers and the nodes that need any, as of the last step that advanced a group."""
         self._readers: dict[UnitName, dict[_Group, None]] = {}
         """The groups that have depended on each unit since it last changed."""
         self._due: dict[_Group, int] = {}
@@ -150,13 +152,15 @@ class FloatingUnits:
         if (conditions := (is_informed, self._read_conditions())) != self._conditions:
             self._conditions = conditions
             self._mark(self._groups)
-        due = list(filter(self._due.__contains__, self._groups))
+        due = list(filter(self._due.__contains__, self._groups)) if self._due else []
         self._due = {group: self._due[group] - 1 for group in due if self._due[group] > 1}
         for group in due:
             with view.defects.confine(*group.specs):
                 self._update(group, is_informed=is_informed)
-        nodes = (name for names in dict.fromkeys(self._audiences.values()) for name in names)
-        self._wake_at(self.contacts.publish(tuple(self._offers.values()), nodes))
+        if due or not self._groups:
+            nodes = [name for names in dict.fromkeys(self._audiences.values()) for name in names]
+            self._published = tuple(self._offers.values()), nodes
+        self._wake_at(self.contacts.publish(*self._published))
         for group in due:
             group.bid = (group.bid or self.contacts.sequence) if group.claim is Claim.BIDDING else 0
             for unit in group.specs:
