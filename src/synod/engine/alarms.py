@@ -24,7 +24,7 @@ DEFECT_PAUSE_USEC: Final = Usec(1 * USEC_PER_SEC)
 def unnamed_defects(view: NodeView) -> list[UnitName]:
     """List the units that are set aside on this node, and have no alarm that says so."""
     known = {alarm.text for _, alarm in view.state.alarms}
-    return [unit for unit, text in view.defects.set_aside.items() if shortened(text) not in known]
+    return [unit for unit, text in view.defects.aside.items() if shortened(text) not in known]
 
 
 class LocalAlarms:
@@ -51,7 +51,7 @@ class LocalAlarms:
             for index, alarm in view.state.alarms:
                 if alarm.node == view.me and self._is_cured(alarm):
                     self._proposals.ensure((self, index), ClearAlarm(node=view.me, index=index))
-        if view.defects.set_aside and view.is_current and view.timers.at(self) is None:
+        if view.defects.aside and view.is_current and view.timers.at(self) is None:
             self._name_defect()
 
     def _name_defect(self) -> None:
@@ -63,7 +63,7 @@ class LocalAlarms:
         view.after(self, DEFECT_PAUSE_USEC)
         if unnamed and len(view.state.alarms) < ALARMS_MAX // 2:
             unit, at_usec = unnamed[0], self._proposals.boot_time_usec + view.now
-            text = shortened(view.defects.set_aside[unit])
+            text = shortened(view.defects.aside[unit])
             self._proposals.ensure(self, Alarm(node=view.me, unit=unit, text=text, at_usec=at_usec))
 
     def _is_cured(self, alarm: Alarm) -> bool:

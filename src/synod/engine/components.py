@@ -180,7 +180,7 @@ class Components:
         self.controllers: Final = Controllers(
             view, self.life, self.exclusive, self.per_node, publisher, self.barriers, self.start_check, saved
         )
-        self.set_aside: Final = SetAsideUnits(view, self.life, gates, self.stops, self.per_node)
+        self.aside: Final = SetAsideUnits(view, self.life, gates, self.stops, self.per_node)
         self.exit_reporter: Final = ExitReporter(view, self.proposals, saved)
         self.job_notes: Final = JobNotes(view, self.proposals, self.per_node)
         self.health: Final = HealthFailures(

@@ -440,7 +440,7 @@ class Node:
             view.defects.blame((unit,), error)
             self._handle(events.ClientGone(client=client))
             status = ExitStatus.SUCCESS if isinstance(request, HoldRequest) else ExitStatus.OUTCOME_UNKNOWN
-            view.outbox.put(Reply(client=client, status=status, text=view.defects.set_aside[unit]))
+            view.outbox.put(Reply(client=client, status=status, text=view.defects.aside[unit]))
 
     def _tick(self) -> None:
         now, deadline = self.view.now, self.log_core.deadline
@@ -514,8 +514,8 @@ class Node:
                     components.exclusive.stop_for_lease(unit)
         components.controllers.reconcile_independent(around)
         components.controllers.stop_lapsed(around)
-        if defects.set_aside:
-            components.set_aside.reconcile(around | queued, is_armed=components.watchdog.may_fire)
+        if defects.aside:
+            components.aside.reconcile(around | queued, is_armed=components.watchdog.may_fire)
         defects.confine_each(affected | queued, components.outages.note)
 
     def _reconcile_current(self, touched: dict[UnitName, None], around: dict[UnitName, None]) -> None:

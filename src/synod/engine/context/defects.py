@@ -52,7 +52,7 @@ class Defects:
         self._timers: Final = timers
         self._now: Final = now
         self._set_aside: Final[dict[UnitName, str]] = {}
-        self.set_aside: Final[Mapping[UnitName, str]] = self._set_aside
+        self.aside: Final[Mapping[UnitName, str]] = self._set_aside
         """The units, each with a text for the health. The same defect always has the same text."""
         self.last_error: BaseException | None = None
         """The simulator raises this, so that a confined defect still fails a run."""

@@ -98,7 +98,7 @@ class Members:
         has_files = own is not None and own.is_floating and unit not in view.errors
         if not has_files or view.has_outdated_files or view.observed(unit).load == "masked":
             return False
-        if unit in view.defects.set_aside:
+        if unit in view.defects.aside:
             return False
         here = self._checks.here(self._checks.awaited)
         return not (self._retries.is_pausing(unit) or obstacle(view.state, view.row(unit), here))
@@ -183,7 +183,7 @@ class Members:
                     unwanted[unit] = None
         self.stop(specs, unwanted)
         for unit, spec in specs.items():
-            if unit not in unwanted and unit not in self._view.defects.set_aside:
+            if unit not in unwanted and unit not in self._view.defects.aside:
                 with self._view.defects.confine(unit):
                     is_unblocked = fitness[unit] is Fitness.READY and self._is_next(spec, fitness)
                     self._run(unit, is_unblocked=is_unblocked)
@@ -279,7 +279,7 @@ class Members:
     def _stop(self, unit: UnitName) -> None:
         """A unit that is set aside stops too, because another node may hold its group by now."""
         with self._view.defects.confine(unit):
-            if unit in self._view.defects.set_aside:
+            if unit in self._view.defects.aside:
                 self._barriers.stops.demand(unit)
             else:
                 self._life.advance(self._life.instance(unit), self, Goal.STOP)

@@ -361,7 +361,7 @@ class StartRequests:
             self._reconcile_request(request, may_check=may_check)
             return
         if request.client in self.waiters.waiting:
-            self.waiters.end(request, ExitStatus.FAILURE, self._view.defects.set_aside[request.unit])
+            self.waiters.end(request, ExitStatus.FAILURE, self._view.defects.aside[request.unit])
 
     def _reconcile_request(self, request: PendingRequest, *, may_check: bool) -> None:
         request.unpark()

@@ -50,7 +50,7 @@ class Controllers:
     def reconcile(self, unit: UnitName) -> None:
         """Reconcile one unit of this node by its adopted annotation, and publish whether it is up."""
         defects = self._view.defects
-        if unit not in defects.set_aside:
+        if unit not in defects.aside:
             with defects.confine(unit):
                 self._pass_to_permit(unit)
         with defects.confine(unit):

@@ -39,7 +39,7 @@ class SetAsideUnits:
     def reconcile(self, units: Container[UnitName], *, is_armed: bool) -> None:
         """Close the gates of these units or stop them, if they are set aside and that is necessary."""
         defects = self._view.defects
-        for unit in [unit for unit in defects.set_aside if unit in units and self._view.are_units_read]:
+        for unit in [unit for unit in defects.aside if unit in units and self._view.are_units_read]:
             with defects.confine(unit):
                 self._reconcile(unit, is_armed=is_armed)
 
