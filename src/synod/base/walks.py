@@ -51,7 +51,10 @@ def run(steps: Steps[_Result]) -> _Result:
 def components(
     roots: Iterable[_Vertex], follow: Callable[[_Vertex], Iterable[_Vertex]]
 ) -> dict[_Vertex, int]:
-    """Number the roots and all that ``follow`` leads to. Vertices that reach each other get one number."""
+    """Number the roots and all that ``follow`` leads to. Vertices that reach each other get one number.
+
+    In the result, the vertices of each component follow those of all other components that it reaches.
+    """
     index: dict[_Vertex, int] = {}
     component: dict[_Vertex, int] = {}
     stack: list[_Vertex] = []

@@ -5,8 +5,10 @@ A unit file applies to the unit of the same name, and a drop-in to the unit that
 for a template or a prefix applies to all known units that match it.
 """
 
+from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import filterfalse
 from pathlib import Path
 
 from synod.base.errors import ConfigError, UsageError
@@ -16,6 +18,7 @@ from synod.config.dropins import scan
 from synod.config.finding import Severity
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.specifiers import Host
+from synod.early.address.owner import Owner
 from synod.early.unit_names import dropin_stems, is_prefix_name, split_name
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import is_address
@@ -59,15 +62,23 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
     names = [UnitName(name) for name in subjects.values() if not is_prefix_name(name)]
     plain = [name for name in names if split_name(name).instance != ""]
     found: list[Edit] = []
-    queue = list(dict.fromkeys((*plain, *known)))
-    seen = set(queue)
-    unnamed: list[UnitName] = []  # the instances that these files are the first to name
+    seen = dict.fromkeys((*plain, *known))
+    # The addresses come last, because they take settings from their owners.
+    queue, addresses = deque(filterfalse(is_address, seen)), deque(filter(is_address, seen))
+    places: dict[str, list[int]] = {}
+    for place, stem in enumerate(subjects.values()):
+        places.setdefault(stem, []).append(place)
+    paths = list(subjects)
+    unnamed: set[UnitName] = set()  # the instances that these files are the first to name
     edited: dict[UnitName, LoadedUnit] = {}
     readdressed: dict[UnitName, None] = {}  # the addresses that an edited unit has or had
-    # The addresses come last, because they take settings from their owners.
-    while queue:
-        name = queue.pop(next((place for place, one in enumerate(queue) if not is_address(one)), 0))
-        own = [path for path, stem in subjects.items() if stem in dropin_stems(name)]
+    owners: dict[UnitName, Owner] | None = None
+    while queue or addresses:
+        name = (queue or addresses).popleft()
+        own = [
+            paths[one]
+            for one in sorted({one for stem in dropin_stems(name) for one in places.get(stem, ())})
+        ]
         if not own and name not in unnamed and name not in readdressed:
             continue
         installed = index.find(name)
@@ -80,8 +91,10 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
         before = parse_unit(installed.fragment, installed.dropins, unit=name, host=host)
         after = parse_unit(fragment, [dropins[key] for key in sorted(dropins)], unit=name, host=host)
         if name in readdressed:
-            after = with_owner(after, owners_among(edited.values()).get(name), host)
+            owners = owners_among(edited.values()) if owners is None else owners
+            after = with_owner(after, owners.get(name), host)
         edited[name] = after
+        owners = None if addresses_of(after) else owners
         readdressed |= dict.fromkeys((*addresses_of(before), *addresses_of(after)))
         kept = [path for path in installed.dropins if dropins[path.name] not in own]
         rest = parse_unit(None if fragment in own else fragment, kept, unit=name, host=host)
@@ -91,9 +104,10 @@ def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Ho
             found.append(edit)
         if edit.spec is not None and name not in unnamed:
             new = [one for one in edit.spec.named if split_name(one).instance and one not in seen]
-            unnamed += new
-            queue += new
-            seen.update(new)
+            unnamed.update(new)
+            seen |= dict.fromkeys(new)
+            queue += filterfalse(is_address, new)
+            addresses += filter(is_address, new)
     return found
 
 

@@ -26,14 +26,21 @@ def host_of(address: str) -> UnitName:
 def shared_addresses(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
     """Report an address that another unit has too, or this unit with another prefix length."""
     for mention in annotation.of(KEY):
-        own, prefix = (unit.name, mention.value), f"{host_of(mention.value)}-"
-        others = [one[0] for one in view.pairs.get(KEY, ()) if one[1].startswith(prefix) and one != own]
-        if others:
+        users = view.once(_users).get(host_of(mention.value), ())
+        if other := next((one[0] for one in users if one != (unit.name, mention.value)), None):
             address = _address(mention.value)
-            message = f"{KEY}={address}: {others[0]} already has the address {address.host}"
+            message = f"{KEY}={address}: {other} already has the address {address.host}"
             hint = f"keep {KEY}= in one unit, and write ColocateWith= and After= with that unit in the other"
-            hint = "remove one of the two" if others[0] == unit.name else hint
+            hint = "remove one of the two" if other == unit.name else hint
             yield at_mention(mention, unit, "contradiction", message, hint)
+
+
+def _users(view: View) -> dict[str, list[tuple[UnitName, str]]]:
+    """Group the uses of Address= by host_of()."""
+    found: dict[str, list[tuple[UnitName, str]]] = {}
+    for use in view.pairs.get(KEY, ()):
+        found.setdefault(host_of(use[1]), []).append(use)
+    return found
 
 
 def foreign_networks(view: View, unit: LoadedUnit, networks: Networks | None) -> Iterator[Finding]:
@@ -54,7 +61,7 @@ def foreign_networks(view: View, unit: LoadedUnit, networks: Networks | None) ->
         if named is None or interface_of(named):
             continue
         address = _address(mention.value)
-        if may_run(view.node) and _is_in(address, _networks_here()):
+        if may_run(view.node) and _is_in(address, view.once(_networks_here)):
             continue
         hint = f"correct it, or name its interface as in {KEY}={address}@eth0"
         theirs = [found for node, found in networks().items() if may_run(node)] if networks else []
@@ -70,7 +77,7 @@ def _address(unit: str) -> Address:
     return parse_instance(split_name(unit).instance or "")
 
 
-def _networks_here() -> list[str] | None:
+def _networks_here(_: View) -> list[str] | None:
     try:
         return own_networks()
     except OSError:

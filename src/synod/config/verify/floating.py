@@ -11,6 +11,7 @@ from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.keys import SCALAR_KEYS
 from synod.config.load import LoadedUnit
+from synod.config.verify.reach import Reach
 from synod.config.verify.view import View, at_mention
 from synod.model.spec import SPEC_KEYS, UnitSpec, keys_of
 from synod.model.spec_keys import Trait
@@ -47,17 +48,13 @@ def _unfit(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Fin
     """Report a unit that must not run twice, or that does not stay active."""
     *_, mention = annotation.of(_KEY)
     local = [name for key in ("Requires", "BindsTo") for name, *_ in unit.names("Unit", key, view.host)]
-    parts = (one for name, one in view.units.items() if holds_data(name) and one.annotation is None)
+    reach, parts = view.once(_data)
+    needed = reach.of(unit.name)
     data = [
-        *filter(holds_data, view.reach(unit.name, _NEEDS)),
+        *filter(holds_data, [unit.name, reach.first(needed)] if needed else []),
         *filter(holds_data, view.dependents(unit.name, ("ColocateWith",))),
         *(name for name in local if holds_data(name) and view.annotation(name) is not None),
-        *(
-            one.name
-            for one in parts
-            for key in ("PartOf", "BindsTo")
-            if any(name == unit.name for name, *_ in one.names("Unit", key, view.host))
-        ),
+        *parts.get(unit.name, ()),
     ]
     if data:
         subject = "this unit" if data[0] == unit.name else f"{data[0]}, which belongs to this unit's group"
@@ -66,6 +63,16 @@ def _unfit(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Fin
     elif not unit.name.endswith((".service", ".target")) or _is_batch(unit):
         message = f"{_KEY}=yes needs a service or a target that stays active"
         yield at_mention(mention, unit, _CODE, message, f"remove {_KEY}=")
+
+
+def _data(view: View) -> tuple[Reach, dict[str, list[str]]]:
+    """Return the units with data that each unit needs, and the unannotated ones that are parts of it."""
+    parts: dict[str, list[str]] = {}
+    for one in (one for name, one in view.units.items() if holds_data(name) and one.annotation is None):
+        for key in "PartOf", "BindsTo":
+            for name, *_ in one.names("Unit", key, view.host):
+                parts.setdefault(name, []).append(one.name)
+    return Reach(view, _NEEDS, filter(holds_data, (*view.units, *view.named))), parts
 
 
 def _is_batch(unit: LoadedUnit) -> bool:

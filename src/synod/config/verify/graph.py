@@ -6,7 +6,7 @@ related pages, because an annotated unit waits for the agent, which waits for th
 reported only if an annotation causes one of its orderings; systemd breaks other cycles itself.
 """
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -23,6 +23,8 @@ from synod.early.unit_syntax import parse_boolean
 
 ANCHOR: Final = UnitName("synod.target")
 """Every annotated unit and every part is ordered after this target, and the target after the agent."""
+SEARCHES_MAX: Final = 50
+"""How many edges of units that reach each other get a search for their cycle. Each may visit all of them."""
 
 _IMPLICIT_AFTER: Final[Mapping[str, tuple[str, ...]]] = {
     "service": ("sysinit.target", "basic.target"),
@@ -79,12 +81,19 @@ def ordered_with(unit: LoadedUnit, host: Host) -> list[str]:
 
 
 def cycles(edges: list[Edge]) -> Iterator[tuple[Edge, ...]]:
-    """Yield a shortest cycle through each annotated edge that is in a cycle, once for each set of units."""
+    """Yield a shortest cycle through each annotated edge that is in a cycle, once for each set of units.
+
+    In each strongly connected component, this is limited to the first SEARCHES_MAX of those edges.
+    """
     onward = _onward(edges)
     component = _components(onward)
     seen: dict[tuple[str, ...], bool] = {}
+    searches: Counter[int] = Counter()
     for edge in edges:
         if not edge.is_annotated or component.get(edge.later) != component.get(edge.earlier, -1):
+            continue
+        searches[component[edge.later]] += 1
+        if searches[component[edge.later]] > SEARCHES_MAX:
             continue
         circle = (edge, *_path(onward, component, edge.earlier, edge.later))
         members = tuple(sorted(step.later for step in circle))

@@ -49,7 +49,7 @@ from synod.config.verify.stop import SHIPPED_TEMPLATES, slow_stop
 from synod.config.verify.triggers import not_enabled, triggers
 from synod.config.verify.view import SAMPLE_INSTANCE, View, at_annotation
 from synod.early.paths import DROPIN
-from synod.early.unit_names import split_name
+from synod.early.unit_names import split_name, template_of
 from synod.model.unit_state import is_address
 
 
@@ -101,9 +101,22 @@ def verify(
     if files is None:
         findings += (*_confined(type_wide(index)), *_confined(ignored_files(index, host)))
         findings += _not_gated(index, host, run) or ()
-    return sorted(
-        dict.fromkeys(findings), key=lambda found: (found.file, found.line, found.unit, found.code)
+    return _in_order(findings)
+
+
+def unknown_nodes(root: Path, files: Sequence[Path], members: Collection[str]) -> list[Finding]:
+    """Return only what verify() finds for these files with the help of ``members``."""
+    index, findings = index_of(root)
+    host = replace(load_host(root), resolve=index.cluster_name)
+    units: dict[UnitName, LoadedUnit] = {}
+    names = (
+        {name for path in files for name in _insert(path, index, units, host, findings)} if members else ()
     )
+    return _in_order(one for name in names for one in _confined(strange_nodes(units[name], members), name))
+
+
+def _in_order(findings: Iterable[Finding]) -> list[Finding]:
+    return sorted(dict.fromkeys(findings), key=lambda one: (one.file, one.line, one.unit, one.code))
 
 
 def errors(units: Mapping[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> dict[UnitName, Finding]:
@@ -184,14 +197,13 @@ def load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
 
 def _load_installed(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
     names = dict.fromkeys(index.unit_names())
+    used = set(map(template_of, names))
     for name in tuple(names):
         parts = split_name(name)
         if parts.instance == "":
             del names[name]
-            begin, end = f"{parts.prefix}@", f".{parts.suffix}"
-            is_used = any(other.startswith(begin) and other.endswith(end) for other in names)
             is_as_shipped = name in SHIPPED_TEMPLATES and not _has_own_dropins(index, name)
-            if not is_used and not is_as_shipped:
+            if name not in used and not is_as_shipped:
                 names[f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}"] = None
     loaded = (load_unit(index, name, host) for name in sorted(names))
     return {unit.name: unit for unit in loaded}

@@ -13,7 +13,7 @@ from synod.base.ids import UnitName
 from synod.config.finding import Finding, finding
 from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit, load_unit
-from synod.config.verify.placement import COLOCATION_KEYS
+from synod.config.verify.placement import colocations, follows
 from synod.config.verify.view import View, at_annotation, eligible
 from synod.early.gating import SECTION, STORAGE_TARGETS, is_own_unit
 from synod.early.paths import DROPIN
@@ -133,13 +133,19 @@ def _is_repeated(view: View, line: _Line) -> bool:
     )
 
 
+def _single_heads(view: View) -> int:
+    """Return the set of the colocations() that run on a single node."""
+    specs = filter(None, map(view.spec, view.units))
+    return sum(
+        view.once(colocations).bit(one.unit) for one in specs if one.instances == 1 or one.is_floating
+    )
+
+
 def _are_together(view: View, one: str, other: str) -> bool:
     """Return whether the annotations guarantee that two units run on the same node."""
-    ours, theirs = view.reach(one, COLOCATION_KEYS), view.reach(other, COLOCATION_KEYS)
-    if other in ours or one in theirs:
-        return True
-    heads = [view.spec(name) for name in ours if name in theirs]
-    if any(head is not None and (head.instances == 1 or head.is_floating) for head in heads):
+    reach = view.once(colocations)
+    has_common_head = reach.of(one) & reach.of(other) & view.once(_single_heads)
+    if has_common_head or follows(view, one, other) or follows(view, other, one):
         return True
     specs = view.spec(one), view.spec(other)
     places = [eligible(spec) for spec in specs if spec is not None]

@@ -5,7 +5,7 @@ The checks agree with the planner's result for nodes of which only the names are
 two. Source: synod-unit(5).
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from decimal import Decimal
 from typing import Final
 
@@ -14,6 +14,7 @@ from synod.config.annotation import Annotation, Mention
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
 from synod.config.verify.floating import floating_rules
+from synod.config.verify.reach import Reach, fold, lowest
 from synod.config.verify.tickets import ticket_rules
 from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
 from synod.early.address.owner import INHERITED_KEYS, PLACING_KEYS
@@ -26,6 +27,9 @@ from synod.model.unit_state import gate_of, is_mount
 COLOCATION_KEYS: Final = ("ColocateWith",)
 _COMPULSORY: Final = ("Requires", "BindsTo")
 _PLACING: Final = tuple(keys_of(Trait.PLACING))
+
+_Sides = tuple[int, int]
+"""Two bit masks over the uses of a key: those in which some units have the key, and those that name them."""
 
 
 def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
@@ -52,20 +56,51 @@ def _quarrels(
     view: View, unit: LoadedUnit, mentions: list[Mention], joins: tuple[str, ...], divides: str
 ) -> Iterator[Finding]:
     """Report two units that ``joins`` keys tie together, even indirectly, while ``divides`` parts them."""
-    divided = view.pairs.get(divides, ())
-    if not divided:
-        return  # the common case; avoids walking long chains of dependencies
-    together: dict[str, None] = {unit.name: None}
+    if divides not in view.pairs:
+        return
+    own, reached = view.once(_sides, joins, divides)
+    together = own(unit.name)
     for mention in mentions:
         is_firm = mention.key in joins
-        group = view.reach(mention.value, joins) if is_firm else {mention.value: None}
-        before = together if is_firm else {unit.name: None}
-        for one, other in divided:
-            if (one in before and other in group) or (one in group and other in before):
-                message = f"{mention.key}={mention.value} contradicts {divides}={other} of {one}"
-                yield at_mention(mention, unit, "contradiction", message)
-                break
-        together |= group if is_firm else {}
+        group = reached(mention.value) if is_firm else own(mention.value)
+        before = together if is_firm else own(unit.name)
+        if split := (before[0] & group[1]) | (before[1] & group[0]):
+            one, other = view.pairs[divides][lowest(split)]
+            message = f"{mention.key}={mention.value} contradicts {divides}={other} of {one}"
+            yield at_mention(mention, unit, "contradiction", message)
+        together = _join(together, group) if is_firm else together
+
+
+def _sides(
+    view: View, joins: tuple[str, ...], divides: str
+) -> tuple[Callable[[str], _Sides], Callable[[str], _Sides]]:
+    """Return functions for the sides of a unit alone, and together with all units that it is tied to."""
+    found: dict[str, _Sides] = {}
+
+    def own(name: str) -> _Sides:
+        return found.get(name, (0, 0))
+
+    for place, (one, other) in enumerate(view.pairs[divides]):
+        found[one] = _join(own(one), (1 << place, 0))
+        found[other] = _join(own(other), (0, 1 << place))
+    return own, fold(view, joins, own, _join)
+
+
+def _join(one: _Sides, other: _Sides) -> _Sides:
+    return one[0] | other[0], one[1] | other[1]
+
+
+def colocations(view: View) -> Reach:
+    """Return the units that each unit follows, directly or not. Call it through View.once()."""
+    return Reach(
+        view, COLOCATION_KEYS, (name for pair in view.pairs.get("ColocateWith", ()) for name in pair)
+    )
+
+
+def follows(view: View, one: str, other: str) -> bool:
+    """Return whether a unit is the other one, or a chain of ColocateWith= leads from it to the other."""
+    reach = view.once(colocations)
+    return one == other or bool(reach.of(one) & reach.bit(other))
 
 
 def _impossible(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
@@ -128,7 +163,7 @@ def _colocations(view: View, unit: LoadedUnit, mentions: list[Mention], spec: Un
                 f"which has Instances={other.instances}"
             )
             yield at_mention(mention, unit, "too-few-nodes", message)
-        theirs = _common(view, mention.value)
+        theirs = view.once(_common)(mention.value)
         both = _meet(left, theirs)
         if left and theirs and not both:
             message = f"ColocateWith={mention.value} cannot be satisfied: no node allows both units"
@@ -137,13 +172,14 @@ def _colocations(view: View, unit: LoadedUnit, mentions: list[Mention], spec: Un
         left = both
 
 
-def _common(view: View, name: str) -> tuple[str, ...] | None:
-    """Return the nodes that allow a unit and all units that it is colocated with; None for any node."""
-    left: tuple[str, ...] | None = None
-    for member in view.reach(name, COLOCATION_KEYS):
-        spec = view.spec(member)
-        left = _meet(left, eligible(spec)) if spec is not None else left
-    return left
+def _common(view: View) -> Callable[[str], tuple[str, ...] | None]:
+    """Return a function for the nodes that allow a unit and all that it follows; None for any node."""
+
+    def allowed(name: str) -> tuple[str, ...] | None:
+        spec = view.spec(name)
+        return eligible(spec) if spec is not None else None
+
+    return fold(view, COLOCATION_KEYS, allowed, _meet)
 
 
 def _meet(one: tuple[str, ...] | None, other: tuple[str, ...] | None) -> tuple[str, ...] | None:
@@ -199,14 +235,14 @@ def _useless_affinities(
 
 def _has_mount_as_part(view: View, owner: UnitName) -> bool:
     """Whether an unannotated mount names a unit, or has been ordered after its gate by the generator."""
-    ties = (("PartOf", owner), ("BindsTo", owner), ("After", gate_of(owner)))
+    ties = {("PartOf", owner), ("BindsTo", owner), ("After", gate_of(owner))}
+    return not view.once(_ties_of_mounts).isdisjoint(ties)
+
+
+def _ties_of_mounts(view: View) -> set[tuple[str, str]]:
     mounts = (unit for name, unit in view.units.items() if is_mount(name) and unit.annotation is None)
-    return any(
-        name == tied
-        for one in mounts
-        for key, tied in ties
-        for name, *_ in one.names("Unit", key, view.host)
-    )
+    keys = "PartOf", "BindsTo", "After"
+    return {(key, name) for one in mounts for key in keys for name, *_ in one.names("Unit", key, view.host)}
 
 
 def _idle_keys(view: View, spec: UnitSpec, annotation: Annotation) -> Iterator[tuple[str, str]]:

@@ -4,13 +4,14 @@
 Another node takes over only when the unit has stopped here. Source: systemd.kill(5), systemd.service(5).
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
+from synod.config.verify.reach import fold
 from synod.config.verify.view import View, at_annotation, at_assignment, eligible
 from synod.early.unit_names import split_name
 from synod.model.spec import keys_of
@@ -61,7 +62,7 @@ def slow_stop(view: View, unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding
     if found[0].path.rpartition("/")[2] in SHIPPED_TEMPLATES:
         return  # their timeouts are defaults too
     span = _span(found[1].value, _STOP_DEFAULT)
-    if (span is None or span > stop_usec) and not _is_anchored(view, unit.name):
+    if (span is None or span > stop_usec) and not view.once(_anchors)(unit.name):
         seconds = stop_usec / USEC_PER_SEC
         message = (
             "if another node could take over, a node without the quorum kills the unit or resets itself "
@@ -71,20 +72,29 @@ def slow_stop(view: View, unit: LoadedUnit, stop_usec: Usec) -> Iterator[Finding
         yield at_assignment(unit, "slow-stop", "Service", found[1].key, message, hint=hint)
 
 
-def _is_anchored(view: View, unit: str) -> bool:
-    """Whether the annotations show that a unit keeps running without a lease (docs/safety.md, 3.22)."""
-    places = set()
-    for name in view.reach(unit, _STOPPED_BY):
+def _anchors(view: View) -> Callable[[str], frozenset[str]]:
+    """Return a function for the nodes on which the annotations show a unit to run without a lease, if any.
+
+    Source: docs/safety.md, 3.22.
+    """
+
+    def allowed(name: str) -> tuple[str, ...]:
         spec = view.spec(name)
+        return tuple(sorted(eligible(spec) or ())) if spec is not None else ()
+
+    def shorter(*lists: tuple[str, ...]) -> tuple[str, ...]:
+        return min(filter(None, lists), key=lambda nodes: (len(nodes), nodes), default=())
+
+    narrowest = fold(view, ("ColocateWith",), allowed, shorter)
+
+    def own(name: str) -> frozenset[str]:
+        spec, nodes = view.spec(name), narrowest(name)
         if spec is None or spec.stops_without_quorum or spec.tickets or spec.absent_tickets:
-            return False
-        heads = filter(None, map(view.spec, view.reach(name, ("ColocateWith",))))
-        nodes = min(filter(None, map(eligible, heads)), key=len, default=())
+            return frozenset()
         is_awaited = spec.conflicts or view.dependents(name, ("Conflicts", "PropagatesStopTo"))
-        if is_awaited or not 0 < len(nodes) <= (spec.instances or 0):
-            return False
-        places.add(frozenset(nodes))
-    return len(places) == 1
+        return frozenset(() if is_awaited or len(nodes) > (spec.instances or 0) else nodes)
+
+    return fold(view, _STOPPED_BY, own, lambda one, other: one if one == other else frozenset())
 
 
 def _span(text: str, default: Usec) -> Usec | None:

@@ -6,9 +6,21 @@ from collections.abc import Iterator
 from synod.config.annotation import Annotation
 from synod.config.finding import Finding
 from synod.config.load import LoadedUnit
+from synod.config.verify.reach import Reach
 from synod.config.verify.view import View, at_mention
 from synod.model.attributes import INFINITY, TICKET_PREFIX
 from synod.model.spec import NEGATION, UnitSpec
+
+
+def _holders(view: View) -> tuple[Reach, dict[str, int]]:
+    """Return the units with Ticket= that each unit needs, and the set of the units that have each word."""
+    annotations = filter(None, map(view.annotation, view.units))
+    words = [(one.unit, mention.value) for one in annotations for mention in one.of("Ticket")]
+    reach = Reach(view, ("Requires", "BindsTo", "Requisite"), (unit for unit, _ in words))
+    having: dict[str, int] = {}
+    for unit, word in words:
+        having[word] = having.get(word, 0) | reach.bit(unit)
+    return reach, having
 
 
 def ticket_rules(view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
@@ -16,12 +28,13 @@ def ticket_rules(view: View, unit: LoadedUnit, annotation: Annotation, spec: Uni
     for mention in annotation.of("Ticket"):
         name = mention.value.removeprefix(NEGATION)
         opposite = NEGATION + name if name == mention.value else name
-        for other in view.reach(unit.name, ("Requires", "BindsTo", "Requisite")):
-            theirs = view.annotation(other)
-            words = [one.value for one in theirs.of("Ticket")] if theirs is not None else []
-            if opposite in words and (other != unit.name or opposite == name):
-                message = f"Ticket={mention.value} contradicts Ticket={opposite} of {other}"
-                yield at_mention(mention, unit, "contradiction", message)
+        reach, having = view.once(_holders)
+        others = reach.of(unit.name) & having.get(opposite, 0)
+        if opposite != name:  # if a unit contradicts itself, only the negation is reported
+            others &= ~reach.bit(unit.name)
+        if others:
+            message = f"Ticket={mention.value} contradicts Ticket={opposite} of {reach.first(others)}"
+            yield at_mention(mention, unit, "contradiction", message)
     for mention, condition in zip(annotation.of("Where"), spec.where, strict=True):
         name = condition.attribute.removeprefix(TICKET_PREFIX)
         if name != condition.attribute and name not in spec.tickets + spec.absent_tickets:

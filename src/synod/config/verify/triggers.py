@@ -12,7 +12,7 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
-from synod.config.verify.placement import COLOCATION_KEYS
+from synod.config.verify.placement import follows
 from synod.config.verify.view import View, at_annotation, eligible
 from synod.early.unit_names import split_name
 from synod.early.unit_search import is_generated
@@ -37,7 +37,7 @@ def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield finding(
             "idle-trigger", message, file=unit.fragment.path, unit=unit.name, hint=f"annotate it, and {hint}"
         )
-    elif unit.annotation is not None and unit.name not in view.reach(target, COLOCATION_KEYS):
+    elif unit.annotation is not None and not follows(view, target, unit.name):
         message = f"{target}, which it starts, may be placed on another node"
         yield at_annotation(unit.annotation, "apart-from-trigger", message, hint=hint)
 

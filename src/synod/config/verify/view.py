@@ -2,9 +2,9 @@
 """The units that the linter has loaded, queries about their relations, and constructors for findings."""
 
 import difflib
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Final
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeVar
 
 from synod.base.ids import NodeName, UnitName, node_of_host
 from synod.config.annotation import Annotation, Mention
@@ -17,6 +17,10 @@ from synod.model.spec import UnitSpec
 
 SAMPLE_INSTANCE: Final = "instance"
 """The instance name with which a template is checked if none of its instances is named anywhere."""
+HINTS_MAX: Final = 20
+"""How many unknown names get a hint. Each is compared with all units, and so many are no typing errors."""
+
+_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,6 +34,15 @@ class View:
     """Unit -> (unit, key) for each annotation that names it."""
     pairs: Mapping[str, Sequence[tuple[UnitName, str]]]
     """Key -> (annotated unit, named unit) for each use of the key."""
+    _results: dict[object, Any] = field(default_factory=dict)
+    _hints: dict[str, str] = field(default_factory=dict)
+
+    def once(self, compute: Callable[..., _Result], *arguments: object) -> _Result:
+        """Return ``compute(self, *arguments)``, which runs only once. It is for facts about all units."""
+        if (key := (compute, arguments)) not in self._results:
+            self._results[key] = compute(self, *arguments)
+        result: _Result = self._results[key]
+        return result
 
     @property
     def node(self) -> str:
@@ -52,21 +65,9 @@ class View:
         nodes = eligible(spec) if spec is not None else None
         return nodes is None or self.node in nodes
 
-    def reach(self, name: str, keys: Collection[str]) -> dict[str, None]:
-        """Return the unit and all units that it reaches through these keys, transitively."""
-        found: dict[str, None] = {name: None}
-        queue = [name]
-        for current in queue:
-            annotation = self.annotation(current)
-            for mention in annotation.mentions if annotation is not None else ():
-                if mention.key in keys and mention.value not in found:
-                    found[mention.value] = None
-                    queue.append(mention.value)
-        return found
-
     def says(self, one: str, keys: Collection[str], other: str) -> bool:
         """Return whether the annotation of ``one`` names ``other`` under any of the keys."""
-        return one in self.dependents(other, keys)
+        return any((one, other) in self.once(_pairs_of, key) for key in keys)
 
     def dependents(self, name: str, keys: Collection[str]) -> list[UnitName]:
         """Return the annotated units that name a unit under one of the keys."""
@@ -74,12 +75,21 @@ class View:
 
     def similar(self, name: str) -> str:
         """Return a "did you mean" hint if this node has a unit with a similar name."""
+        if name not in self._hints and len(self._hints) < HINTS_MAX:
+            self._hints[name] = self._hint(name)
+        return self._hints.get(name, "")
+
+    def _hint(self, name: str) -> str:
         stem, _, kind = name.rpartition(".")
         names = (unit.rpartition(".") for unit in self.units if unit != name)
         stems = [other for other, _, suffix in names if suffix == kind]
         longer = [other for other in stems if other.startswith(f"{stem}-")]
         close = difflib.get_close_matches(stem, stems, 1, 0.75) or longer
         return f"did you mean {close[0]}.{kind}?" if close else ""
+
+
+def _pairs_of(view: View, key: str) -> frozenset[tuple[str, str]]:
+    return frozenset(view.pairs.get(key, ()))
 
 
 def rules_out_a_value(preference: Preference) -> bool:

@@ -26,7 +26,7 @@ from synod.config.edits import subject
 from synod.config.finding import Severity
 from synod.config.secrets import SAFE_WAY, private_part, require_no_password
 from synod.config.settings import is_settings_file
-from synod.config.verify.linter import verify
+from synod.config.verify import linter
 from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.early import unit_syntax
 from synod.early.unit_names import is_prefix_name
@@ -147,7 +147,7 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
     here = Paths.from_environment()  # ``paths`` may have only a copy of the unit directories
     root, check = (paths or here).root, MetadataCheck(here)
-    findings = verify(root, files, extra_check=check, programs=here.root, networks=cache(_networks))
+    findings = linter.verify(root, files, extra_check=check, programs=here.root, networks=cache(_networks))
     given = {str(path.absolute()) for path in files}
     for found in findings:
         if found.code in ("unknown-network", "wait-cycle") and found.file in given:
@@ -167,8 +167,7 @@ def _networks() -> Mapping[str, Sequence[str] | None]:
 
 def unknown_nodes(files: Sequence[Path], members: Collection[str]) -> list[str]:
     """Return the warnings about nodes that are no members. lint() needs no agent, so it omits them."""
-    findings = verify(Paths.from_environment().root, files, members=members)
-    return [str(found) for found in findings if found.code == "unknown-node"]
+    return list(map(str, linter.unknown_nodes(Paths.from_environment().root, files, members)))
 
 
 def load(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
@@ -182,10 +181,12 @@ def load(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
     with copies(read(files)) as staged:
         argv = ["systemd-analyze", "verify", "--man=no", "--", *units]
         said = _run(argv, "SYSTEMD_UNIT_PATH", [staged, *(root / one for one in SEARCH_PATH)])
-    for path in files:
-        said = [line.replace(f"{staged / name_of(path)}:", f"{path}:") for line in said]
+    origins = {name_of(path): path for path in files}
+    copy = re.compile(rf"{re.escape(str(staged))}/(\S+?)(?=:\d|:\s|:$)")
+    said = [copy.sub(lambda found: str(origins.get(found[1], found[0])), line) for line in said]
+    lines = set(said)
     for unit in units:
-        if f"Unit {unit} has a bad unit file setting." in said:
+        if f"Unit {unit} has a bad unit file setting." in lines:
             own = dict.fromkeys(line for line in said if line.startswith((f"{stems[unit]}:", f"{unit}:")))
             reason = "; ".join(line.rstrip(".") for line in own)
             raise ConfigError(f"{stems[unit]}: systemd cannot load it ({reason}); nothing was installed")
