@@ -57,6 +57,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "bad-value": (Severity.ERROR, "The value is not valid for the key."),
     "too-large": (Severity.ERROR, "The annotation as a whole exceeds a limit."),
+    "over-limit": (Severity.WARNING, "More units, addresses or dependencies than a cluster may have."),
     "internal": (Severity.ERROR, "A defect of Synod keeps it from reading or checking the unit."),
     "type-wide": (
         Severity.ERROR,

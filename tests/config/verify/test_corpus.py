@@ -88,4 +88,5 @@ def test_every_code_is_in_the_corpus(tmp_path: Path) -> None:
         "no-network",
         "unknown-network",
     }  # they depend on the machines; see tests/config/test_addresses.py
+    codes.add("over-limit")  # see test_limits.py
     assert codes == set(CODES) - {"name-too-long", "too-large", "internal", "not-gated", *devices, *ocf}

@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.base.usec import Usec
@@ -24,6 +25,7 @@ from synod.config.load import LoadedUnit, load_unit, parse_unit
 from synod.config.ocf import is_role, resource_of
 from synod.config.settings import load_host
 from synod.config.specifiers import Host
+from synod.config.verify import limits
 from synod.config.verify.addresses import Networks, foreign_networks, host_of, shared_addresses
 from synod.config.verify.dependencies import circles, edges
 from synod.config.verify.files import (
@@ -52,6 +54,9 @@ from synod.early.paths import DROPIN
 from synod.early.unit_names import split_name, template_of
 from synod.model.unit_state import is_address
 
+_NAMED_INSTANCES_MAX: Final = 2 * (limits.LIMITS.annotated_units + limits.LIMITS.addresses)
+"""Through %i, a template can name ever more instances of itself. So many are certainly above a limit."""
+
 
 def verify(
     root: Path = Path("/"),
@@ -62,6 +67,7 @@ def verify(
     members: Collection[str] = (),
     programs: Path | None = None,
     networks: Networks | None = None,
+    cluster: Callable[[], limits.Graph] = dict,
 ) -> list[Finding]:
     """Check all units below a root, or only the given files in the context of those units.
 
@@ -71,6 +77,9 @@ def verify(
     ``extra_check`` is called for each unit; it is for a check that runs programs.
     ``members`` are the cluster's nodes, if known. ``programs`` is the root of this node's programs, if any.
     ``networks`` asks the cluster for those of its nodes. The findings are sorted by file and line.
+
+    If ``files`` exceed the limits of a cluster, that is an error, and nothing else is checked. Only then
+    ``cluster`` is asked for the units of all nodes, which may include those of the files.
     """
     host, run = load_host(root), generator_run(root)
     index, findings = index_of(root)
@@ -79,13 +88,21 @@ def verify(
     if files is None:
         _complete(units, index, host)
         subjects = dict.fromkeys(units)
+        findings += filter(None, [limits.excess(limits.graph_of_units(units.values()))])
     else:
+        installed = dict(units)
         subjects = dict.fromkeys(
             name for path in files for name in _insert(path, index, units, host, findings)
         )
         subjects |= dict.fromkeys(one for name in subjects for one in addresses_of(units[name]))
         _complete(units, index, host)
         subjects = {name: None for name in subjects if name in units}
+        if limits.excess(after := limits.graph_of_units(units.values())):
+            _complete(installed, index, host)
+            before, others = limits.graph_of_units(installed.values()), cluster()
+            elsewhere = {name: named for name, named in others.items() if name not in subjects}
+            if refusal := limits.growth({**others, **before}, {**elsewhere, **after}):
+                return [replace(refusal, severity=Severity.ERROR)]
     view = _view(units, index, host)
     for name in subjects:
         findings += _confined(_check(view, units[name]), name)
@@ -211,8 +228,12 @@ def _load_installed(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
 
 def _complete(units: dict[UnitName, LoadedUnit], index: UnitIndex, host: Host) -> None:
     """Load the instances that the units name, and give each address the settings of its present owner."""
-    while named := [name for name in _instances_named_by(units.values(), index) if name not in units]:
+    named, left = list(units), _NAMED_INSTANCES_MAX
+    while named:
+        found = _instances_named_by((units[name] for name in named), index)
+        named = [name for name in found if name not in units][:left]
         units |= {name: load_unit(index, name, host) for name in named}
+        left -= len(named)
     owners = owners_among(units.values())
     for name in filter(is_address, list(units)):
         units[name] = with_owner(units[name], owners.get(name), host)

@@ -9,13 +9,15 @@ from pathlib import Path
 import pytest
 
 from synod.api.replies import NodeInfo
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.early.paths import CLUSTER_ALIASES
 from synod.host.paths import Paths
 from synod.host.unit_files import replace
 from synod.model.commands import NodeState
-from synod.model.rows import NodeRow
+from synod.model.rows import NodeRow, Row
 from synod.model.snapshot import encode_state
+from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from tests.api.examples import complete
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
@@ -202,3 +204,20 @@ def test_a_replaced_file_gets_no_new_readers(root: Path, old: int, new: int) -> 
     (path := root / "etc/systemd/system" / DROPIN).chmod(old)
     replace(Paths(root=root), {DROPIN: b"new"})
     assert (path.read_text(), path.stat().st_mode & 0o777) == ("new", new)
+
+
+@pytest.mark.parametrize("verb", [("apply",), ("apply", "--all-nodes"), ("plan",)], ids=" ".join)
+def test_the_units_of_other_nodes_count_towards_the_limits(
+    agent: ScriptedAgent, synodctl: Synodctl, root: Path, verb: tuple[str, ...]
+) -> None:
+    state, names = ClusterState(), tuple(UnitName(f"s{place}.service") for place in range(1000))
+    state.nodes[NODE] = NodeRow(name=NODE, address="a", port=1, fingerprint="f", state=NodeState.ONLINE)
+    for unit in (UnitName(f"a{place}.service") for place in range(20)):
+        spec = UnitSpec(unit=unit, wants=names)
+        state.rows[unit] = Row(unit=unit, spec=spec, reports=NodeMap({NODE: state.specs.add(spec)}))
+    agent.answers(final(data={"node": NODE, "image": b64encode(encode_state(state)).decode(), "active": []}))
+    ran = synodctl(*verb, write(root, "new.service", f"{SERVICE}[X-Synod]\nWants=a0.service\n"))
+    (line,) = ran.err.splitlines()
+    assert "20001 dependencies, but the limit of a cluster is 20000" in line
+    assert (ran.status, [one["method"] for one in agent.heard]) == (6, ["state"])
+    assert not (root / "etc/systemd/system/new.service").exists()

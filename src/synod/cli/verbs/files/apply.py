@@ -81,8 +81,9 @@ def apply_everywhere(
     if problem := change_problem(contents):
         raise UsageError(problem)
     with checks.unit_files(files) as units:
-        warnings = [*checks.lint(units), *checks.load(units)]
+        warnings = [*_lint(session, units), *checks.load(units)]
         found = propose(session, contents, units)
+        found.require_within_limits()
         warnings += checks.unknown_nodes(units, found.state.nodes)
     require_administrator(found)
     require_gates_kept(found)
@@ -116,6 +117,10 @@ def apply_everywhere(
     for conflict in conflicts:
         session.output.warning(conflict)
     return bool(changed)
+
+
+def _lint(session: Session, units: Sequence[Path]) -> list[str]:
+    return checks.lint(units, cluster=lambda: propose(session, {}, ()).graph)
 
 
 def consent(foreign: Sequence[str], *, may_replace: bool) -> list[str]:
@@ -243,8 +248,9 @@ def _apply_here(
 ) -> bool:
     contents, paths = checks.read(files), Paths.from_environment()
     with checks.unit_files(files) as units:
-        warnings = checks.lint(units)
+        warnings = _lint(session, units)
         found = propose(session, contents, units)
+        found.require_within_limits()
         warnings += checks.unknown_nodes(units, found.state.nodes)
     new = [str(unit_files.path_of(paths, name)) for name in unit_files.differing(paths, contents)]
     if new:

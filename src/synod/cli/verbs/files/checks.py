@@ -9,7 +9,7 @@ import os
 import re
 import shlex
 import subprocess
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache
@@ -26,7 +26,7 @@ from synod.config.edits import subject
 from synod.config.finding import Severity
 from synod.config.secrets import SAFE_WAY, private_part, require_no_password
 from synod.config.settings import is_settings_file
-from synod.config.verify import linter
+from synod.config.verify import limits, linter
 from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.early import unit_syntax
 from synod.early.unit_names import is_prefix_name
@@ -134,11 +134,14 @@ def _source_of(service: Path) -> str:
     return next((Path(line.value).name for line in lines if line.key == "SourcePath"), "")
 
 
-def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
+def lint(
+    files: Sequence[Path], paths: Paths | None = None, cluster: Callable[[], limits.Graph] = dict
+) -> list[str]:
     """Return the warnings of ``synodctl verify`` for unit files. Raises ConfigError with the first error.
 
     An address that no node could add, and units that would wait for each other, are errors in these files
-    too. In an installed file they remain warnings, because the cause may pass.
+    too. In an installed file they remain warnings, because the cause may pass. ``cluster`` is for
+    linter.verify().
     """
     for path in files:
         if not path.stat().st_size and path.suffix != ".conf":
@@ -147,7 +150,9 @@ def lint(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
             raise ConfigError(f"{path}:{problem.line}: {problem.message}; nothing was installed")
     here = Paths.from_environment()  # ``paths`` may have only a copy of the unit directories
     root, check = (paths or here).root, MetadataCheck(here)
-    findings = linter.verify(root, files, extra_check=check, programs=here.root, networks=cache(_networks))
+    findings = linter.verify(
+        root, files, extra_check=check, programs=here.root, networks=cache(_networks), cluster=cluster
+    )
     given = {str(path.absolute()) for path in files}
     for found in findings:
         if found.code in ("unknown-network", "wait-cycle") and found.file in given:

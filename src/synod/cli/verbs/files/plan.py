@@ -3,7 +3,7 @@
 
 from base64 import b64decode
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
@@ -16,13 +16,16 @@ from synod.api.parameters import StateParams, UnitsParams
 from synod.api.reasons import first_names
 from synod.api.replies import Duration, NodeSurvey
 from synod.base.codec import MalformedError
+from synod.base.errors import ConfigError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec, format_span
 from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.files import checks
 from synod.config.edits import Edit, edits, subject
+from synod.config.finding import Severity
 from synod.config.settings import load_host
+from synod.config.verify import limits
 from synod.host.paths import Paths
 from synod.host.unit_files import digest
 from synod.model.adoption import exceeded_limit
@@ -76,6 +79,18 @@ class Proposal:
                 )
 
     @property
+    def graph(self) -> limits.Graph:
+        """The annotations that any node has, without the proposed files."""
+        return limits.graph_of(row.spec for row in self.state.rows.values() if row.reports)
+
+    def require_within_limits(self) -> None:
+        """Raise ConfigError if the files would make the cluster larger than it may be."""
+        before, removed = self.graph, {one.unit for one in self.edits if one.was_annotated}
+        kept = {unit: named for unit, named in before.items() if unit not in removed}
+        if found := limits.growth(before, {**kept, **limits.graph_of(one.spec for one in self.edits)}):
+            raise ConfigError(f"{replace(found, severity=Severity.ERROR)}; nothing was installed")
+
+    @property
     def plan_id(self) -> str:
         """A hash of the files and of the state's revision. It changes when either of them changes."""
         found = sha256(f"{self.state.cluster_id} {self.state.revision}\n".encode())
@@ -121,6 +136,7 @@ def plan(session: Session, given: tuple[Path, ...]) -> int:
     contents = checks.read(files)
     with checks.unit_files(files) as units:
         found = propose(session, contents, units)
+    found.require_within_limits()
     warnings = [f"{one} was not installed by Synod; apply needs --force." for one in found.foreign_files()]
     warnings += found.extra_instances()
     is_idle = all(one.action is Action.NOTHING for one in show(session, found))
