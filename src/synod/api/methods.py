@@ -42,6 +42,7 @@ class Method(Generic[ParamsT, ReplyT]):
         polkit: Callable[[str, ParamsT], Permissions] | None = None,
         *,
         record: str = "",
+        is_internal: bool = False,
     ) -> None:
         assert polkit is not None or access is not Access.POLKIT, f"'{name}' would be open to all users"
         self.name: Final = name
@@ -55,6 +56,8 @@ class Method(Generic[ParamsT, ReplyT]):
 
         Every user can read the history, so that parameter must be no secret.
         """
+        self.is_internal: Final = is_internal
+        """Whether units or Synod's daemons call it, so that other clients must not crowd it out."""
 
     def validate(self, given: Mapping[str, object]) -> ParamsT:
         """Return decoded JSON as this method's parameters. Raises UsageError."""
@@ -115,14 +118,18 @@ RESET_FAILED: Final = Method(
 )
 """Without units, it resets all."""
 ADOPT: Final = Method("adopt", parameters.AdoptParams, None, record="adopt {unit} {node}")
-HEALTH_CHECK: Final = Method("health-check", parameters.CheckParams, replies.HealthCheck | None)
-HEALTH_CHECK_FAILED: Final = Method("health-check-failed", parameters.FailedCheckParams, None)
-HEALTH_CHECK_PASSED: Final = Method("health-check-passed", parameters.UnitParams, None)
-NODE_CHECKED: Final = Method("node-checked", parameters.NodeCheckParams, None)
-REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, replies.DiskOrders)
-REPORT_DATA: Final = Method("report-data", parameters.DataParams, replies.DataOrders)
+HEALTH_CHECK: Final = Method(
+    "health-check", parameters.CheckParams, replies.HealthCheck | None, is_internal=True
+)
+HEALTH_CHECK_FAILED: Final = Method(
+    "health-check-failed", parameters.FailedCheckParams, None, is_internal=True
+)
+HEALTH_CHECK_PASSED: Final = Method("health-check-passed", parameters.UnitParams, None, is_internal=True)
+NODE_CHECKED: Final = Method("node-checked", parameters.NodeCheckParams, None, is_internal=True)
+REPORT_DISKS: Final = Method("report-disks", parameters.DisksParams, replies.DiskOrders, is_internal=True)
+REPORT_DATA: Final = Method("report-data", parameters.DataParams, replies.DataOrders, is_internal=True)
 """The reply waits until a look is due."""
-MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None)
+MOUNT_BUSY: Final = Method("mount-busy", parameters.BusyMountParams, None, is_internal=True)
 """Its success permits the caller to end the processes."""
 
 # Nodes
@@ -251,13 +258,19 @@ GROUP_COMMIT: Final = Method("group-commit", parameters.GroupCommandParams, None
 
 # OCF resources
 
-OCF_REPORT: Final = Method("ocf-report", parameters.OcfReportParams, dict[str, object])
+OCF_REPORT: Final = Method("ocf-report", parameters.OcfReportParams, dict[str, object], is_internal=True)
 """A stream of base.ocf.View, which the runner reads with parse_view()."""
-OCF_CLONE_MAX: Final = Method("ocf-clone-max", parameters.OcfResourceParams, int)
-OCF_PROGRAM: Final = Method("ocf-program", parameters.OcfProgramParams, Literal["answered"])
+OCF_CLONE_MAX: Final = Method("ocf-clone-max", parameters.OcfResourceParams, int, is_internal=True)
+OCF_PROGRAM: Final = Method(
+    "ocf-program", parameters.OcfProgramParams, Literal["answered"], is_internal=True
+)
 """The data tells the program's own exit status from a refusal by the agent."""
-OCF_REPORT_COPY: Final = Method("ocf-report-copy", parameters.OcfCopyParams, replies.KnownCopies)
-OCF_MARK_COPIES: Final = Method("ocf-mark-copies", parameters.OcfMarkParams, replies.MarkOutcome)
+OCF_REPORT_COPY: Final = Method(
+    "ocf-report-copy", parameters.OcfCopyParams, replies.KnownCopies, is_internal=True
+)
+OCF_MARK_COPIES: Final = Method(
+    "ocf-mark-copies", parameters.OcfMarkParams, replies.MarkOutcome, is_internal=True
+)
 
 METHODS: Final[Mapping[str, AnyMethod]] = {
     one.name: one for one in list(globals().values()) if isinstance(one, Method)

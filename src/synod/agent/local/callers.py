@@ -1,7 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tells a program from an administrator, by the process that has connected to the agent's socket."""
+"""Tells programs, Synod's services and administrators apart, by the process that has connected."""
+
+import re
 
 from synod.host.string_paths import read_bytes
+
+
+def is_of_own_service(pid: int) -> bool:
+    """Return whether a process belongs to one of Synod's services. Some of them run synodctl."""
+    try:
+        return re.search(rb"(?m)/synod-[^/\n]+\.service$", read_bytes(f"/proc/{pid}/cgroup")) is not None
+    except OSError:
+        return False
 
 
 def is_program(pid: int) -> bool:

@@ -24,6 +24,8 @@ from typing import Final
 
 from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
+from synod.agent.local.admission import CLIENTS_MAX, OWN_CLIENTS_MAX, SILENT_MAX, Quota, is_own
+from synod.agent.local.callers import is_of_own_service
 from synod.api import wire
 from synod.api.wire import Reply
 from synod.base.errors import ConfigError, StorageError, UsageError
@@ -36,8 +38,6 @@ LINE_BYTES_MAX: Final = 1 << 20
 """The maximum length of a request. It must fit the files of ``synodctl apply --all-nodes``."""
 FIRST_LINE_SEC: Final = 10.0
 """How long a client may take to send its request."""
-CLIENTS_MAX: Final = 4096
-"""The maximum number of connections to each socket: ample for the gates and holds of a thousand units."""
 RESTRICTED_LINE_BYTES_MAX: Final = 64 << 10
 """The maximum length of a request on the restricted socket, which carries no files."""
 BACKLOG: Final = 1024
@@ -48,6 +48,8 @@ DEFER_STATUS_SEC: Final = 1.0
 The waiter forwards each line to PID 1, which signals all its subscribers. Most starts complete sooner.
 """
 
+_CHUNK_BYTES: Final = 16 << 10
+"""How much of a request is read and counted at once."""
 _UCRED: Final = struct.Struct("iII")
 """The pid, uid and gid of SO_PEERCRED; see unix(7)."""
 _logger: Final = logging.getLogger(__name__)
@@ -61,9 +63,13 @@ class Client:
         self.is_waiter = True
         self.is_restricted = False
         self.is_answered = False
+        self.has_sent_more = False
+        """Whether further input has followed the request."""
         self.failure = ""
         """The text of the final reply, if that reports an error."""
         self.last_status = ""
+        self.quota: Quota | None = None
+        """None until the client is admitted."""
         self._writer = writer
         self._kept: dict[str, str] | None = None
         """While status is deferred: the last line of each kind."""
@@ -150,6 +156,13 @@ class Client:
             self._write(wire.encode_reply(Reply(status, text, data)))
         self.is_answered = True
         self._writer.close()
+        if self.quota is not None:
+            self.quota.note_reply(self._writer.transport)
+
+    def refuse(self, reason: str) -> None:
+        """Reply that the agent has no room for the request. A waiter cannot parse that, and retries."""
+        self.is_waiter = False
+        self.answer(ExitStatus.NO_AGENT, f"{reason}; nothing was changed; try again")
 
     def answer_with_descriptor(self, descriptor: int) -> None:
         """Reply with success and a copy of a descriptor. Nothing may have been sent before."""
@@ -166,6 +179,8 @@ class Client:
     def _write(self, line: bytes) -> None:
         if self.is_waiting:
             self._writer.write(line)
+            if self.quota is not None:
+                self.quota.note_output(self._writer.transport)
 
 
 def _line(text: str) -> str:
@@ -204,6 +219,15 @@ def _is_private_listener(passed: socket.socket, path: Path) -> bool:
     return file.st_uid == os.geteuid() and not file.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
+class _NoRoomError(Exception):
+    """A quota has refused a request."""
+
+
+def _require(refusal: str) -> None:
+    if refusal:
+        raise _NoRoomError(refusal)
+
+
 AskWaiter = Callable[[Client, str, str], Awaitable[None]]
 AskMethod = Callable[[Client, str, Mapping[str, object]], Awaitable[None]]
 
@@ -222,8 +246,10 @@ class ControlServer:
         self.clients: dict[int, Client] = {}
         self._server: asyncio.Server | None = None
         self._restricted_server: asyncio.Server | None = None
-        self._open = {False: 0, True: 0}
-        """The number of connections, by whether they are restricted."""
+        self._silent: dict[bool, dict[Client, None]] = {False: {}, True: {}}
+        """The clients that have sent nothing yet, by whether they are restricted."""
+        self._own = {False: Quota(OWN_CLIENTS_MAX), True: Quota(CLIENTS_MAX)}
+        self._others = {False: Quota(CLIENTS_MAX), True: Quota(CLIENTS_MAX)}
 
     @property
     def is_started(self) -> bool:
@@ -239,26 +265,24 @@ class ControlServer:
         if (passed := _passed_socket(self._path)) is not None:
             # Not start_unix_server(): since Python 3.13 its close() removes the file, which PID 1 owns.
             self._server = await asyncio.start_server(
-                self._serve, sock=passed, limit=LINE_BYTES_MAX, backlog=BACKLOG
+                self._serve, sock=passed, limit=_CHUNK_BYTES, backlog=BACKLOG
             )
             return
-        self._server = await self._listen(self._path, 0o600, LINE_BYTES_MAX, None)
+        self._server = await self._listen(self._path, 0o600, None)
 
     async def start_restricted(self, path: Path, method: AskMethod) -> None:
         """Also listen on the restricted socket. A failure is only logged, because no unit depends on it."""
         try:
-            self._restricted_server = await self._listen(path, 0o660, RESTRICTED_LINE_BYTES_MAX, method)
+            self._restricted_server = await self._listen(path, 0o660, method)
         except StorageError as error:
             _logger.warning("org.synod1 will not work until the agent is restarted: %s", error)
 
-    async def _listen(
-        self, path: Path, mode: int, limit: int, restricted: AskMethod | None
-    ) -> asyncio.Server:
+    async def _listen(self, path: Path, mode: int, restricted: AskMethod | None) -> asyncio.Server:
         new, serve = path.with_suffix(".new"), partial(self._serve, restricted=restricted)
         with reporting(f"creating '{path}'"):
             path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
             new.unlink(missing_ok=True)
-            server = await asyncio.start_unix_server(serve, new, limit=limit, backlog=BACKLOG)
+            server = await asyncio.start_unix_server(serve, new, limit=_CHUNK_BYTES, backlog=BACKLOG)
             new.chmod(mode)
             new.replace(path)
         return server
@@ -271,31 +295,39 @@ class ControlServer:
     async def _serve(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, restricted: AskMethod | None = None
     ) -> None:
-        if self._open[restricted is not None] >= CLIENTS_MAX:
-            writer.close()
-            return
         self._count += 1
         client = Client(self._count, writer)
         client.is_restricted = restricted is not None
         self.clients[client.number] = client
-        self._open[client.is_restricted] += 1
         try:
             with reported():
-                await self._converse(client, reader, restricted or self._method)
+                await self._converse(client, reader, writer.transport, restricted or self._method)
         finally:
-            self._open[client.is_restricted] -= 1
+            if client.quota is not None:
+                client.quota.release(writer.transport)
             del self.clients[client.number]
             if not client.is_answered:
                 self._gone(client.number)
             with contextlib.suppress(ConnectionError):
                 writer.close()
 
-    async def _converse(self, client: Client, reader: asyncio.StreamReader, ask: AskMethod) -> None:
+    async def _converse(
+        self, client: Client, reader: asyncio.StreamReader, transport: asyncio.WriteTransport, ask: AskMethod
+    ) -> None:
         try:
             async with asyncio.timeout(FIRST_LINE_SEC):
-                text = (await reader.readuntil(b"\n")).decode("utf-8", "strict").strip()
+                text = (
+                    (await self._read_request(client, reader, transport)).decode("utf-8", "strict").strip()
+                )
             request = wire.decode(text) if text.startswith("{") else None
-        except (OSError, ValueError, EOFError, asyncio.LimitOverrunError):
+            # The restricted socket has its own queue.
+            if client.quota is (quota := self._others[False]):
+                await quota.take_turn()
+                _require(quota.check())
+        except _NoRoomError as error:
+            client.refuse(str(error))
+            return
+        except (OSError, ValueError, EOFError):
             return  # a client that disconnects or sends a malformed line gets no reply
         if request is not None or client.is_restricted:
             client.is_waiter = False
@@ -303,10 +335,46 @@ class ControlServer:
         else:
             verb, _, unit = text.partition(" ")
             await self._waiter(client, verb, unit.strip())
-        # Wait for the client's disconnect or the final reply. Further input would take time and memory
-        # without a limit, so it ends a restricted connection.
+        # Wait for the client's disconnect or the final reply. Further input would take time without a limit,
+        # so it ends a restricted connection.
         with contextlib.suppress(OSError):
-            await reader.read(1 if client.is_restricted else -1)
+            while not (client.is_restricted and client.has_sent_more) and await reader.read(_CHUNK_BYTES):
+                client.has_sent_more = True
+        if client.is_answered:  # the reply takes memory until it is read
+            await client.wait_closed()
+
+    async def _read_request(
+        self, client: Client, reader: asyncio.StreamReader, transport: asyncio.WriteTransport
+    ) -> bytes:
+        """Admit a client and return its line. Raises _NoRoomError, OSError, ValueError or EOFError."""
+        silent = self._silent[client.is_restricted]
+        if len(silent) >= SILENT_MAX:
+            del silent[oldest := next(iter(silent))]
+            oldest.refuse(f"the agent has {SILENT_MAX} connections without a request, which is its limit")
+        silent[client] = None
+        try:
+            chunk = await reader.read(_CHUNK_BYTES)
+        finally:
+            silent.pop(client, None)
+        if not chunk or client.is_answered:
+            raise EOFError
+        is_ours = is_own(chunk, is_restricted=client.is_restricted)
+        if not (is_ours or client.is_restricted) and (credentials := client.credentials()):
+            is_ours = is_of_own_service(credentials[0])
+        quotas = self._own if is_ours else self._others
+        _require(quotas[client.is_restricted].admit(transport))
+        client.quota, line = quotas[client.is_restricted], bytearray()
+        while chunk:
+            part, end, rest = chunk.partition(b"\n")
+            line += part
+            if len(line) > (RESTRICTED_LINE_BYTES_MAX if client.is_restricted else LINE_BYTES_MAX):
+                raise ValueError("the line is too long")
+            _require(client.quota.note_request(transport, len(part)))
+            if end:
+                client.has_sent_more = bool(rest)
+                return bytes(line)
+            chunk = await reader.read(_CHUNK_BYTES)
+        raise EOFError
 
     async def _ask_method(self, client: Client, request: Mapping[str, object], ask: AskMethod) -> None:
         try:

@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""More clients than the agent serves: they are refused, and units and daemons are not."""
+
+import asyncio
+import json
+import resource
+import socket
+from collections.abc import AsyncIterator, Mapping
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from synod.agent.local.control_socket import LINE_BYTES_MAX, Client, ControlServer
+from synod.api.wire import encode_request
+from tests.agent.local.test_control_socket import talk
+
+CLIENTS = 4096
+MIB = 1 << 20
+
+
+class Crowd:
+    """A server whose method ``start`` never replies, and the connections to it."""
+
+    def __init__(self, directory: Path, stack: ExitStack) -> None:
+        self.path, self.restricted = directory / "a.sock", directory / "r.sock"
+        self.server = ControlServer(self.path, self.waiter, self.method, lambda _: None)
+        self.asked = 0
+        self._stack = stack
+
+    async def waiter(self, client: Client, verb: str, unit: str) -> None:
+        client.answer(0, "up")
+
+    async def method(self, client: Client, method: str, params: Mapping[str, object]) -> None:
+        self.asked += 1
+        if method != "start":
+            client.answer(0, data="x" * (8 * MIB) if method == "list-units" else None)
+
+    def connect(self, path: Path) -> socket.socket:
+        one = self._stack.enter_context(
+            socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        )
+        one.connect(str(path))
+        return one
+
+    async def add(self, path: Path, line: bytes, count: int) -> list[socket.socket]:
+        made = []
+        for place in range(count):
+            made.append(self.connect(path))
+            await asyncio.get_running_loop().sock_sendall(made[-1], line)
+            if place % 100 == 0:
+                await self.settle()
+        await self.settle()
+        return made
+
+    async def settle(self) -> None:
+        asked = None
+        while asked != self.asked:
+            asked = self.asked
+            for _ in range(30):
+                await asyncio.sleep(0)
+
+    async def assert_units_are_served(self) -> None:
+        assert await talk(self.path, b"release db.service\n") == "exit 0 up\n"
+        assert (await ask(self.path, "health-check-failed"))["exit"] == 0
+        assert (await ask(self.restricted, "group-commit"))["exit"] == 0
+
+
+@pytest.fixture
+async def crowd(tmp_path: Path) -> AsyncIterator[Crowd]:
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if limits[1] < 3 * CLIENTS:
+        pytest.skip("too few file descriptors")
+    with ExitStack() as stack:
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 3 * CLIENTS), limits[1]))
+        made = Crowd(tmp_path, stack)
+        await made.server.start()
+        await made.server.start_restricted(made.restricted, made.method)
+        yield made
+        await made.server.stop()
+    await made.settle()
+
+
+async def ask(path: Path, method: str):
+    return json.loads(await talk(path, encode_request(method, {})))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("which", ["path", "restricted"])
+async def test_one_client_too_many(crowd: Crowd, which: str) -> None:
+    path = getattr(crowd, which)
+    waiting = await crowd.add(path, encode_request("start", {}), CLIENTS)
+    await crowd.assert_units_are_served()
+    reply = await ask(path, "status")
+    assert (reply["exit"], "4096 clients, which is its limit" in reply["text"]) == (7, True)
+    waiting[0].close()
+    await crowd.settle()
+    assert (await ask(path, "status"))["exit"] == 0
+
+
+@pytest.mark.slow
+async def test_silent_connections_make_way(crowd: Crowd) -> None:
+    silent = await crowd.add(crowd.path, b"", CLIENTS + 1)
+    await crowd.assert_units_are_served()
+    assert (await ask(crowd.path, "status"))["exit"] == 0
+    assert b"4096 connections without a request" in silent[0].recv(1000)
+
+
+async def test_unread_replies_are_limited(crowd: Crowd) -> None:
+    idle = await crowd.add(crowd.path, encode_request("list-units", {}), 12)
+    assert crowd.asked == 9
+    assert b"64 MiB, which is its limit" in idle[-1].recv(1000)
+    await crowd.assert_units_are_served()
+    idle[0].close()
+    await crowd.settle()
+    assert (await ask(crowd.path, "status"))["exit"] == 0
+
+
+async def test_unfinished_requests_are_limited(crowd: Crowd) -> None:
+    await crowd.add(crowd.path, b"{".ljust(LINE_BYTES_MAX), 64)
+    assert "64 MiB, which is its limit" in (await ask(crowd.path, "status"))["text"]
+    await crowd.assert_units_are_served()
+
+
+async def test_requests_that_arrive_together_leave_turns_to_other_work(crowd: Crowd) -> None:
+    for _ in range(50):
+        crowd.connect(crowd.path).send(encode_request("status", {}))
+    while (before := crowd.asked) < 50:
+        await asyncio.sleep(0)
+        assert crowd.asked <= before + 1
