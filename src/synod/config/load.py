@@ -162,7 +162,9 @@ def _read(path: str, root: str, unit: str, findings: list[Finding]) -> IniFile:
         with open(follow(root, path), "rb") as file:
             # The parser refuses a large file, but a header anywhere in it gates the unit.
             size = min(os.fstat(file.fileno()).st_size, _SEARCHED_BYTES_MAX)
-            return parse(file.read(max(size, FILE_BYTES_MAX + 1)), path)
+            data = file.read(size + 1)  # a buffer for the largest file takes longer than the parser
+            rest = file.read(max(FILE_BYTES_MAX - size, 0)) if len(data) > size else b""
+            return parse(data + rest, path)
     except FileNotFoundError:  # a dangling link or a file that was just removed; systemd ignores it too
         return IniFile(path=path)
     except OSError as error:
