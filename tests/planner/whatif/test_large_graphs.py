@@ -86,6 +86,22 @@ def test_a_rollout_does_not_copy_every_unit_for_each_new_one() -> None:
     assert_linear(prepare, 40)
 
 
+def test_a_trial_leaves_out_the_other_groups() -> None:
+    def prepare(size: int) -> Prepared:
+        specs = [spec(f"s{one}", colocate_with=f"s{one - 1}" if one % 2 else "") for one in range(size)]
+        state = started(0)
+        return lambda: roll_out(state, {one.unit: one for one in specs}, A)
+
+    assert_linear(prepare, 60)
+
+
+def test_a_rollout_tries_only_some_starts_of_a_long_chain() -> None:
+    specs = [spec(f"s{one}", requires=f"s{one - 1}" if one else "") for one in range(200)]
+    outcomes = roll_out(started(0), {one.unit: one for one in specs}, A)
+    assert "if started, it would run on" in outcomes[50].reason
+    assert outcomes[-1].reason == "no start was requested"
+
+
 @given(clusters())
 def test_a_trial_gives_the_result_of_a_full_copy_and_leaves_no_trace(state: ClusterState) -> None:
     assume(settle(state))

@@ -178,7 +178,7 @@ def companions(state: ClusterState, unit: UnitName) -> Iterator[UnitName]:
 
 
 def _why_nothing(state: ClusterState, trials: Trials, unit: UnitName, here: NodeName) -> str:
-    """Describe the state of an unaffected unit, and where its next start would place it."""
+    """Describe the state of an unaffected unit, and while the trials last, the node of its next start."""
     row = state.rows[unit]
     if row.spec is None or not row.reports:
         return "it is no longer annotated: running instances keep running, outside the cluster's control"
@@ -191,13 +191,15 @@ def _why_nothing(state: ClusterState, trials: Trials, unit: UnitName, here: Node
     owner = owner_of(state.rows, state.edges, row) if is_address(unit) else None
     if owner is not None and not (row.grants or row.is_wanted):
         return f"it starts with {owner.unit}"
-    now, later = _home(state, unit), _after_a_start(trials, unit, here)
-    where = f"would run on {', '.join(later)}" if later else _without_node(state, unit)
-    if now:
-        return "it stays where it is" if later == now else f"it stays where it is; if restarted, it {where}"
-    if row.is_wanted:
+    now = _home(state, unit)
+    if row.is_wanted and not now:
         return stands_in_the_way(state, unit) or "it is waiting to be placed"
-    return f"no start was requested; if started, it {where}"
+    said = "it stays where it is" if now else "no start was requested"
+    later = None if trials.is_exhausted else _after_a_start(trials, unit, here)
+    if later is None or (now and later == now):
+        return said
+    where = f"would run on {', '.join(later)}" if later else _without_node(state, unit)
+    return f"{said}; if {'restarted' if now else 'started'}, it {where}"
 
 
 def _without_node(state: ClusterState, unit: UnitName) -> str:
