@@ -9,6 +9,7 @@ the primary no node is dropped.
 import struct
 from bisect import insort_left
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from synod.base.walks import Steps, call, run
@@ -20,6 +21,8 @@ from synod.planner.core.working_set import Colocation, Draft, Item
 
 _ASIDE: Final = -100 * INFINITY
 """Marks a node whose positive score a dependent would make negative. Its final score is 1."""
+_REPEATS_MAX: Final = 500
+"""How often a sum visits an item again on another path. Layers have exponentially many paths."""
 
 
 def colocate(colocation: Colocation) -> None:
@@ -140,64 +143,63 @@ def blend(
     - ``positive``: do not let a score of 0 or more become negative.
     - ``upwards``: follow the primaries of ``source`` instead of its dependents.
     """
-    return run(
-        _blend(
-            source, target, table, colocation, factor, careful=careful, positive=positive, upwards=upwards
-        )
-    )
+    total = _Sum(target=target, positive=positive, upwards=upwards)
+    return run(_blend(total, source, table, colocation, factor, careful=careful))
+
+
+@dataclass(slots=True, kw_only=True)
+class _Sum:
+    """One call of blend(). Like Pacemaker, it adds an item once for each path, but only to _REPEATS_MAX."""
+
+    target: Item
+    positive: bool
+    upwards: bool
+    seen: set[Item] = field(default_factory=set)
+    repeats: int = 0
+
+    def admits(self, item: Item) -> bool:
+        self.repeats += item in self.seen
+        is_admitted = item not in self.seen or self.repeats <= _REPEATS_MAX
+        self.seen.add(item)
+        return is_admitted
 
 
 def _blend(
-    source: Item,
-    target: Item,
-    table: Table,
-    colocation: Colocation,
-    factor: float,
-    *,
-    careful: bool,
-    positive: bool,
-    upwards: bool,
+    total: _Sum, source: Item, table: Table, colocation: Colocation, factor: float, *, careful: bool
 ) -> Steps[Table]:
-    if source.is_summing:
+    if source.is_summing or not total.admits(source):
         return table
     source.is_summing = True
     if source.kind is Kind.GROUP:
         first = source.children[0]
-        bent = yield from _blend(
-            first, target, table, colocation, factor, careful=careful, positive=positive, upwards=upwards
-        )
+        bent = yield from _blend(total, first, table, colocation, factor, careful=careful)
         source.is_summing = False
         return bent
-    work = _bend(table, source, target, colocation, factor, positive=positive)
-    result = yield from spread(
-        source, target, work, factor, careful=careful, positive=positive, upwards=upwards
-    )
+    work = _bend(table, source, total.target, colocation, factor, positive=total.positive)
+    result = yield from _spread(total, source, work, factor, careful=careful)
     source.is_summing = False
     colocation.is_heard = result is not None
     if result is None:
         return table
-    if positive and _ASIDE in result.values():
+    if total.positive and _ASIDE in result.values():
         return {node: 1 if score == _ASIDE else score for node, score in result.items()}
     return result
 
 
-def spread(
-    source: Item, target: Item, work: Table, factor: float, *, careful: bool, positive: bool, upwards: bool
-) -> Steps[Table | None]:
+def _spread(total: _Sum, source: Item, work: Table, factor: float, *, careful: bool) -> Steps[Table | None]:
     """Add the scores of the dependents or primaries of ``source`` to ``work``; the flags are blend()'s.
 
     If ``work`` already allows no node, return None with ``careful``, and otherwise ``work``.
     """
     if not source.draft.has_choice(work):
         return None if careful else work
+    upwards = total.upwards
     for partner in leaders(source) if upwards else followers(source):
         if not upwards and not has_influence(partner):
             continue
         other = partner.primary if upwards else partner.dependent
         share = factor if partner.score == INFINITY else single(factor * partner.score / INFINITY)
-        work = yield from call(
-            _blend(other, target, work, partner, share, careful=True, positive=positive, upwards=upwards)
-        )
+        work = yield from call(_blend(total, other, work, partner, share, careful=True))
     return work
 
 
@@ -426,7 +428,7 @@ def share_of(draft: Draft, item: Item) -> Table:
     """Return a resource's table with its primaries' scores added, for ordering the placements."""
     head = item.children[-1] if item.kind is Kind.GROUP else item
     head.is_summing = item.is_summing = True
-    steps = spread(head, head, head.table, 1, careful=False, positive=False, upwards=True)
+    steps = _spread(_Sum(target=head, positive=False, upwards=True), head, head.table, 1, careful=False)
     table = run(steps) or head.table
     head.is_summing = item.is_summing = False
     return table
