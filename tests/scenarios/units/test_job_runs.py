@@ -7,6 +7,7 @@ from simtest.world import CheckedWorld
 from synod.engine.protocol.events import TimerRead
 from synod.engine.protocol.requests import Drain, StartTogether, StartUnits, StopUnits
 from synod.engine.status.measurements import describe_measurements
+from synod.sim.machine.bus import BusError
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
@@ -237,3 +238,20 @@ def test_the_failure_of_a_job_moves_no_unit_that_it_follows() -> None:
     home = where(world, "db")
     world.run(5 * SEC)
     assert (trigger(world, 2), where(world, "db")) == (2 * home, home)
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("repeats_job", [False, True])
+@pytest.mark.parametrize("start", STARTS)
+def test_a_start_does_not_join_a_run_whose_end_is_unreported(start: str, repeats_job: bool) -> None:
+    world = at_work(repeats_job=repeats_job)
+    world.run(5 * SEC)
+    world.systemctl("b", "start", u("job"))  # the agent would hear of the end of its own start job
+    world.run(2 * SEC)
+    begun = count_runs(world)
+    world["b"].fail_bus(BusError.NO_REPLY, 4 * SEC)
+    world.run(3 * SEC)
+    premise(not world["b"].services.job_of(u("job")), "the job must have ended")
+    call = STARTS[start](world, "c")
+    world.run(20 * SEC)
+    assert (len(begun), call.status, row(world, "job").is_done) == (1, 0, True)

@@ -85,7 +85,7 @@ class GrantPermit:
         self._proposals = proposals
         self._rogues = rogues
         self._start_locks = StartLocks(view, proposals)
-        self._job_runs = JobRuns(view, proposals)
+        self._job_runs = JobRuns(view, proposals, saved)
         self._saved = saved
         self._fail_counts = fail_counts
         self._retries = retries
@@ -217,7 +217,7 @@ class GrantPermit:
         if grant.requested <= max(self._last_saved(unit).served_request, instance.served_request):
             return False
         if instance.is_starting or seen.is_up or (seen.job == "start" and unit in view.open_gates):
-            instance.serve(grant.requested)  # as in PID 1, the request joins the start
+            self._job_runs.join(instance, grant)  # as in PID 1
             return False
         is_busy = (
             instance.has_job or seen.has_busy_part or seen.awaits_check or seen.job not in ("", "start")

@@ -4,14 +4,16 @@
 A job's gate opens only when the log records that it may begin. If its grant then ends without a release,
 the log takes the outcome as unknown (model/grants.py). If the agent stops it halfway, it has failed.
 
-A start request joins the run if this node applies it before the job's end. The release names the last such
-request, so that the log can tell whether a later one is still to be carried out.
+A start request joins the run if PID 1 still has the job after this node has applied the request. The release
+names the last such request, so that the log can tell whether a later one is still to be carried out.
 """
 
 from dataclasses import replace
+from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.context.proposals import Proposals
+from synod.engine.context.saved_state import NO_GATE, SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import StampTimer
 from synod.engine.units import endings
@@ -24,9 +26,12 @@ from synod.model.timers import NoteRun
 class JobRuns:
     """The part of the grant permit that concerns jobs and timers."""
 
-    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, saved: SavedStates) -> None:
         self._view = view
         self._proposals = proposals
+        self._saved = saved
+        self._read_for: Final[dict[UnitName, int]] = view.unit_table()
+        """The last request after which each job was read from PID 1."""
 
     def _is_job(self, unit: UnitName) -> bool:
         view = self._view
@@ -60,12 +65,28 @@ class JobRuns:
         unit, seen = instance.unit, self._view.observed(instance.unit)
         is_ahead = seen.job == "start" or (instance.state is RunState.WAITING and seen.is_gone)
         if is_ahead and not seen.unproved and self._is_job(unit):
-            instance.serve(grant.requested)  # a short run may end before it is observed
+            self.join(instance, grant)  # a short run may end before it is observed
         if seen.active == "activating" and grant.has_job_begun:
             instance.note_work(grant.begun)
         elif seen.active == "activating" and grant.begun and seen.job == "start":
             # Otherwise an interruption would repeat the job for the request that has joined it.
             self._note_run(unit, grant, at_usec=0)
+
+    def join(self, instance: Instance, grant: Grant) -> None:
+        """Let the last request join a start that seems to be under way.
+
+        The last report of a job may be older than its end, so PID 1 is asked again, unless the run is still
+        ahead. If the job has ended by then, the request gets a run of its own.
+        """
+        view, unit = self._view, instance.unit
+        is_ahead = instance.state is RunState.WAITING or self._saved.gate(unit) != NO_GATE
+        if grant.requested > instance.served_request and self._is_job(unit) and not is_ahead:
+            if self._read_for.get(unit) != grant.requested:
+                self._read_for[unit] = grant.requested
+                view.jobs.invalidate(unit)
+            if view.jobs.is_stale(unit) or view.observed(unit).job != "start":
+                return
+        instance.serve(grant.requested)
 
     def cut_short(self, instance: Instance, grant: Grant) -> Release | None:
         """Describe the end of a job that was at work when it had to stop. Return None for any other unit."""
