@@ -2,8 +2,8 @@
 """Saved state: facts that an agent passes to the next agent of the same boot, through files in /run.
 
 Neither the log nor PID 1 knows these facts. An annotated unit may have a file for itself, its gate, its
-hold, its bound target, its pending target, its restart, its fault and its tickets. Each kind of file has its
-own record type. A record whose fields all have their defaults is equivalent to no file.
+hold, its bound target, its pending target, its restart, its fault, its timer and its tickets. Each kind of file
+has its own record type. A record whose fields all have their defaults is equivalent to no file.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,6 +20,7 @@ from synod.model.unit_state import subject_of
 
 _NO_EPOCH: Final = Epoch(0)
 _NO_TIME: Final = Usec(0)
+_NO_UNIT: Final = UnitName("")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,6 +141,17 @@ class SavedFault:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SavedTrigger:
+    """A timer of an exclusive service that is active here, or may have enqueued the service's start job."""
+
+    timer: UnitName = _NO_UNIT
+    epoch: Epoch = _NO_EPOCH
+    """That of the timer's grant."""
+    revision: int = 0
+    """The service's last revision that this node has seen under that grant."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SavedDeadline:
     """When a unit must end unless its ticket leases are renewed, on CLOCK_BOOTTIME."""
 
@@ -161,6 +173,7 @@ SavedState = (
     | SavedPendingTarget
     | SavedRestart
     | SavedFault
+    | SavedTrigger
     | SavedDeadline
 )
 
@@ -173,6 +186,7 @@ _KINDS: Final[dict[str, type[SavedState]]] = {
     "pending-target": SavedPendingTarget,
     "restart": SavedRestart,
     "fault": SavedFault,
+    "trigger": SavedTrigger,
     "deadline": SavedDeadline,
 }
 _KIND_NAMES: Final = {kind: name for name, kind in _KINDS.items()}

@@ -36,6 +36,7 @@ _TEMPLATES: Final = (
     "synod-pending@",
     "synod-restart@",
     "synod-fault@",
+    "synod-trigger@",
     "synod-ticket@",
 )
 
@@ -262,6 +263,11 @@ def restart_of(unit: UnitName) -> UnitName:
 def fault_of(unit: UnitName) -> UnitName:
     """Return the name of the saved state of a unit's fault. PID 1 has no such unit."""
     return UnitName(f"synod-fault@{unit}.target")
+
+
+def trigger_of(unit: UnitName) -> UnitName:
+    """Return the name of the saved state of a unit's timer. PID 1 has no such unit."""
+    return UnitName(f"synod-trigger@{unit}.target")
 
 
 def deadline_of(unit: UnitName) -> UnitName:

@@ -230,11 +230,14 @@ def test_a_trigger_on_a_node_that_is_cut_off_makes_one_run(length_sec: int) -> N
     assert (stage.runs_at(DUE + 45 * SEC), stage.world["a"].services.job_of(SERVICE)) == (1, "")
 
 
-def test_a_start_on_a_node_that_has_lost_its_timer_makes_a_run_of_its_own() -> None:
+@pytest.mark.parametrize("restarts_agent", [False, True])
+def test_a_start_on_a_node_that_has_lost_its_timer_makes_a_run_of_its_own(restarts_agent: bool) -> None:
     stage = Stage()
     stage.runs_at(DUE - 12 * SEC)
     for peer in "bc":
         stage.world.network.cut("a", peer)
+    if restarts_agent:
+        stage.world["a"].kill_agent()
     assert stage.runs_at(DUE + 25 * SEC) == 1
     call = stage.world.systemctl("a", "start", SERVICE)
     stage.world.run(SEC)
@@ -253,3 +256,20 @@ def test_a_run_that_the_node_of_a_timer_has_not_heard_of_does_not_replace_its_tr
     assert stage.runs_at(DUE + 100 * MSEC) == 1
     stage.world.network.heal_all()
     assert stage.runs_at(DUE + 20 * SEC) == 2
+
+
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize("length_sec", [1, 8, 25])
+@pytest.mark.parametrize("kills_msec", [(-800,), (-50,), (50,), (-800, 6000)], ids=str)
+def test_a_trigger_on_a_node_that_is_cut_off_makes_one_run_under_a_new_agent(
+    kills_msec: tuple[int, ...], length_sec: int
+) -> None:
+    stage = Stage()
+    stage.runs_at(DUE - SEC)
+    for peer in "bc":
+        stage.world.network.cut("a", peer)
+    stage.world.clock.after((1 + length_sec) * SEC, stage.world.network.heal_all)
+    for msec in kills_msec:
+        stage.runs_at(DUE + msec * MSEC)
+        stage.world["a"].kill_agent()
+    assert (stage.runs_at(DUE + 45 * SEC), stage.world["a"].services.job_of(SERVICE)) == (1, "")

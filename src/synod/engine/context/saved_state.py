@@ -24,6 +24,7 @@ from synod.model.saved_state import (
     SavedRestart,
     SavedRun,
     SavedState,
+    SavedTrigger,
     deadlines_in,
     non_default_fields,
 )
@@ -36,6 +37,7 @@ from synod.model.unit_state import (
     pending_of,
     restart_of,
     subject_of,
+    trigger_of,
 )
 
 NO_GATE: Final = SavedGate()
@@ -45,6 +47,7 @@ NO_BOUND_TARGET: Final = SavedBoundTarget()
 NO_PENDING_TARGET: Final = SavedPendingTarget()
 NO_RESTART: Final = SavedRestart()
 NO_FAULT: Final = SavedFault()
+NO_TRIGGER: Final = SavedTrigger()
 _NO_PER_NODE_RUN: Final = SavedPerNodeRun()
 _NO_EXCLUSIVE_RUN: Final = SavedExclusiveRun()
 _NAMES: Final[dict[type, Callable[[UnitName], UnitName]]] = {
@@ -54,6 +57,7 @@ _NAMES: Final[dict[type, Callable[[UnitName], UnitName]]] = {
     SavedPendingTarget: pending_of,
     SavedRestart: restart_of,
     SavedFault: fault_of,
+    SavedTrigger: trigger_of,
     SavedDeadline: deadline_of,
 }
 """The file name of each kind of record. That of a run is the unit's own name."""
@@ -123,6 +127,10 @@ class SavedStates:
     def fault(self, unit: UnitName) -> SavedFault:
         """Return the record of a unit's fault."""
         return self._get(unit, NO_FAULT)
+
+    def trigger(self, unit: UnitName) -> SavedTrigger:
+        """Return the record of the timer that starts a unit."""
+        return self._get(unit, NO_TRIGGER)
 
     def save(self, unit: UnitName, record: SavedState) -> None:
         """Replace the unit's record of the same type. The file is written only if a value changes."""

@@ -10,6 +10,7 @@ reading at start.py, then stop.py.
 - start, request_state, waiters: the requests of gates, awaits, ``synodctl start`` and ``stop``, and their
   replies.
 - desired_state: whether a request changes the desired state, and when to propose the change.
+- triggers: which starts a timer may have requested.
 - intents: the stops that users may have meant, until the log has them.
 - stop, stop_inactive: stop jobs of a running unit, and of an inactive unit whose start is pending.
 - cancel, restart: jobs that are canceled or replaced.

@@ -33,13 +33,12 @@ from synod.engine.jobs.request_state import (
     PendingRequest,
     RequestInput,
     RequestState,
-    Trigger,
 )
 from synod.engine.jobs.stale_awaits import GATE_USEC, StaleAwaits
 from synod.engine.jobs.waiters import Waiters
 from synod.model.commands import Desired, NoOp, SetDesired
-from synod.model.failures import namesake_triggers
 from synod.model.rows import barred
+from synod.model.saved_state import SavedTrigger
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
@@ -183,15 +182,6 @@ class GracePeriod:
         is_alone = any(not self._view.row(name).is_wanted for name in partners)
         is_alone = is_alone or starts_after_follower(self._view, unit)  # this node has yet to report that
         return Usec(self._view.now + COLOCATION_USEC) if is_alone else NEVER
-
-
-def find_trigger(view: NodeView, unit: UnitName) -> Trigger | None:
-    """Return the timer of an exclusive unit that is active here, if any (docs/safety.md, 6.8)."""
-    names = (*view.triggers.get(unit, ()), *namesake_triggers(view.state.rows, unit))
-    for name in names if view.is_exclusive(unit) else ():
-        if name.endswith(".timer") and not view.observed(name).is_down and (grant := view.grant(name)):
-            return Trigger(name, grant.epoch, view.row(unit).revision)
-    return None
 
 
 class DesiredStateProposer:
@@ -418,7 +408,7 @@ class DesiredStateProposer:
                 set_desired = replace(set_desired, user=request.user)
             self._proposals.put(set_desired, settled, timeout_usec=self._timeout(request, unit))
 
-    def _command(self, unit: UnitName, desired: Desired, trigger: Trigger | None) -> SetDesired:
+    def _command(self, unit: UnitName, desired: Desired, trigger: SavedTrigger | None) -> SetDesired:
         # Include the planned grants only if no other proposal is pending, which would void them.
         if desired is Desired.STARTED and self._proposals.is_idle:
             command = self._prefetch.start_command(unit)
@@ -426,7 +416,7 @@ class DesiredStateProposer:
             command = SetDesired(unit=unit, desired=desired, node=self._view.me)
         return command if trigger is None else replace(command, revision=trigger.revision)
 
-    def _trigger_refused(self, gate: PendingRequest, trigger: Trigger) -> None:
+    def _trigger_refused(self, gate: PendingRequest, trigger: SavedTrigger) -> None:
         """Repeat a start without its condition, unless the timer's next node may have made up for it.
 
         A stop that this node has proposed since the start also takes its place.

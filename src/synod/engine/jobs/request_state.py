@@ -9,14 +9,14 @@ time is not set.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
-from synod.base.ids import Epoch, UnitName
+from synod.base.ids import UnitName
 from synod.base.transitions import Transitions
 from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
 from synod.model.commands import Desired
+from synod.model.saved_state import SavedTrigger
 
 STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """The delay before a client's first status text, and the minimum time between two texts.
@@ -125,17 +125,6 @@ JOB_TRANSITIONS: Final = Transitions[JobState, JobInput](
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Trigger:
-    """What this node knew when a gate called while a timer of its unit was active here."""
-
-    timer: UnitName
-    epoch: Epoch
-    """That of the timer's grant."""
-    revision: int
-    """That of the gate's unit."""
-
-
 class PendingRequest:
     """The fields that gates, awaits and synodctl commands have in common."""
 
@@ -170,7 +159,7 @@ class PendingRequest:
         """Whether the start check has run once. Later checks are rate-limited."""
         self.is_parked = False
         """Whether only a change of the unit or the next periodic start check can end the wait."""
-        self._trigger: Trigger | None = None
+        self._trigger: SavedTrigger | None = None
         self._ended_at = NEVER
         self._stalled_at = NEVER
 
@@ -197,11 +186,11 @@ class PendingRequest:
         """Record the unit's revision after the request's own entry was applied."""
         self.revision = revision
 
-    def note_trigger(self, trigger: Trigger | None) -> None:
-        """Record that a timer may have made this request."""
-        self._trigger = trigger
+    def note_trigger(self, trigger: SavedTrigger) -> None:
+        """Record the timer that may have made this request, if there is one."""
+        self._trigger = trigger if trigger.timer else None
 
-    def take_trigger(self) -> Trigger | None:
+    def take_trigger(self) -> SavedTrigger | None:
         """Return what note_trigger() has recorded, once: it applies only to the first entry."""
         trigger, self._trigger = self._trigger, None
         return trigger

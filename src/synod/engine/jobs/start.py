@@ -30,7 +30,7 @@ from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import CheckResult, Outlook, StartCheck
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.jobs.cancel import NO_START, Cancellations, LingeringGates
-from synod.engine.jobs.desired_state import BootRequests, DesiredStateProposer, GracePeriod, find_trigger
+from synod.engine.jobs.desired_state import BootRequests, DesiredStateProposer, GracePeriod
 from synod.engine.jobs.failed_helpers import FailedHelpers
 from synod.engine.jobs.intents import Intents
 from synod.engine.jobs.prefetch import Prefetch
@@ -46,6 +46,7 @@ from synod.engine.jobs.request_state import (
 from synod.engine.jobs.restart import Restarts
 from synod.engine.jobs.resume import Resumption
 from synod.engine.jobs.stale_awaits import StaleAwaits
+from synod.engine.jobs.triggers import follow_timers
 from synod.engine.jobs.wait import StartWait, StopWait
 from synod.engine.jobs.waiters import Waiters
 from synod.engine.protocol.effects import Extend
@@ -95,6 +96,7 @@ class StartRequests:
         self._exclusive = exclusive
         self._per_node = per_node
         self._mirrors = mirrors
+        self._saved = saved
         self.grace: Final = GracePeriod(view)
         self._boot = BootRequests(view, proposals, per_node.pending)
         self.cancellations: Final = Cancellations(view, stop_causes, life, exclusive, intents, proposals)
@@ -146,7 +148,7 @@ class StartRequests:
                 self._dismiss(client, request)
             case GateRequest():
                 gate = PendingGate(client, unit, now, deadline, self.grace.until(unit))
-                gate.note_trigger(find_trigger(self._view, unit))
+                gate.note_trigger(self._saved.trigger(unit))
                 self._enter_helper(gate)
             case AwaitRequest():
                 self._enter_helper(PendingAwait(client, unit, now, deadline, self.grace.until(unit)))
@@ -227,6 +229,7 @@ class StartRequests:
         """Have the clients that wait for these units checked again."""
         self._changed.update(units)
         self.failed_helpers.reconcile(units)
+        follow_timers(self._view, self._saved, units)
 
     def gone(self, client: int) -> bool:
         """Forget a client that has disconnected; return whether it had a pending request."""
