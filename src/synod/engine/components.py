@@ -263,7 +263,7 @@ class Components:
         self.reporter: Final = Reporter(
             view, self.proposals, self.per_node, self.late, lease.asked, self.anchors.add_to
         )
-        self.first_checks: Final = FirstChecks(view, self.reporter.observations)
+        self.first_checks: Final = FirstChecks(view, self.reporter.observations, saved)
         self.lease: Final = Lease(
             view, lease, log.confirm, watchdog_deadline, lambda: log.core.backend.is_leaderless
         )

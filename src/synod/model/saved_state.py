@@ -2,8 +2,8 @@
 """Saved state: facts that an agent passes to the next agent of the same boot, through files in /run.
 
 Neither the log nor PID 1 knows these facts. An annotated unit may have a file for itself, its gate, its
-hold, its bound target, its pending target, its restart, its fault, its timer and its tickets. Each kind of file
-has its own record type. A record whose fields all have their defaults is equivalent to no file.
+hold, its bound target, its pending target, its restart, its fault, its timer, its health check and its
+tickets. Each kind has its own record type. A record with only default values is equivalent to no file.
 """
 
 from collections.abc import Callable, Mapping
@@ -152,6 +152,14 @@ class SavedTrigger:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SavedCheck:
+    """A unit with HealthCheck=."""
+
+    is_unproven: bool = False
+    """Whether its present run has yet to pass a check; if the unit is down, its next run."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SavedDeadline:
     """When a unit must end unless its ticket leases are renewed, on CLOCK_BOOTTIME."""
 
@@ -174,6 +182,7 @@ SavedState = (
     | SavedRestart
     | SavedFault
     | SavedTrigger
+    | SavedCheck
     | SavedDeadline
 )
 
@@ -187,6 +196,7 @@ _KINDS: Final[dict[str, type[SavedState]]] = {
     "restart": SavedRestart,
     "fault": SavedFault,
     "trigger": SavedTrigger,
+    "check": SavedCheck,
     "deadline": SavedDeadline,
 }
 _KIND_NAMES: Final = {kind: name for name, kind in _KINDS.items()}

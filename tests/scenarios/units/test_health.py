@@ -256,3 +256,34 @@ def test_a_check_that_cannot_stop_its_unit_holds_nothing_up(cause: str) -> None:
     if cause == "no program":
         synodctl(world, "b", NoteCheckError(unit=u("db"), error="no such file"))
     assert world.wait(call, 25 * SEC if cause == "no monitor" else SEC).status == 0
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("kind", KINDS)
+def test_an_instance_that_comes_up_without_an_agent_has_yet_to_pass_a_check(kind: str) -> None:
+    world = starting(kind, on("web", "a", requires="db", after="db"))
+    behave(world, "db", start_usec=20 * MSEC)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    while world["b"].services.show(u("db")).is_down:
+        world.run(MSEC)
+    world["b"].kill_agent()
+    world.run(20 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("b", "")
+    world["b"].failing_checks.clear()
+    world.run(2 * SEC)
+    assert where(world, "web") == "a"
+
+
+def test_a_new_agent_without_a_quorum_gives_no_address_to_an_instance_before_its_check() -> None:
+    address = on("vip", "b", instances=None, is_floating=True, requires="db", after="db", colocate_with="db")
+    world = starting("per-node", address)
+    synodctl(world, "a", StartUnits(unit=u("vip"), is_waiting=False))
+    world.run(5 * SEC)
+    for name in "ac":
+        world[name].power_cut()
+    restart_agent(world, 20 * MSEC)
+    world.run(20 * SEC)
+    assert (where(world, "db"), where(world, "vip")) == ("b", "")
+    world["b"].failing_checks.clear()
+    world.run(5 * SEC)
+    assert where(world, "vip") == "b"

@@ -14,6 +14,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import RemoveSavedState, WriteSavedState
 from synod.model.saved_state import (
     SavedBoundTarget,
+    SavedCheck,
     SavedDeadline,
     SavedExclusiveRun,
     SavedFault,
@@ -33,6 +34,7 @@ from synod.model.unit_state import (
     deadline_of,
     fault_of,
     gate_of,
+    health_check_of,
     hold_of,
     pending_of,
     restart_of,
@@ -48,6 +50,7 @@ NO_PENDING_TARGET: Final = SavedPendingTarget()
 NO_RESTART: Final = SavedRestart()
 NO_FAULT: Final = SavedFault()
 NO_TRIGGER: Final = SavedTrigger()
+NO_CHECK: Final = SavedCheck()
 _NO_PER_NODE_RUN: Final = SavedPerNodeRun()
 _NO_EXCLUSIVE_RUN: Final = SavedExclusiveRun()
 _NAMES: Final[dict[type, Callable[[UnitName], UnitName]]] = {
@@ -58,6 +61,7 @@ _NAMES: Final[dict[type, Callable[[UnitName], UnitName]]] = {
     SavedRestart: restart_of,
     SavedFault: fault_of,
     SavedTrigger: trigger_of,
+    SavedCheck: health_check_of,
     SavedDeadline: deadline_of,
 }
 """The file name of each kind of record. That of a run is the unit's own name."""
@@ -131,6 +135,10 @@ class SavedStates:
     def trigger(self, unit: UnitName) -> SavedTrigger:
         """Return the record of the timer that starts a unit."""
         return self._get(unit, NO_TRIGGER)
+
+    def check(self, unit: UnitName) -> SavedCheck:
+        """Return the record of a unit's health check."""
+        return self._get(unit, NO_CHECK)
 
     def save(self, unit: UnitName, record: SavedState) -> None:
         """Replace the unit's record of the same type. The file is written only if a value changes."""

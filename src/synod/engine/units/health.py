@@ -22,6 +22,7 @@ from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.saved_state import NO_CHECK, SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.health_waits import SPARE_USEC
 from synod.engine.protocol.effects import Reply
@@ -31,23 +32,28 @@ from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.observations import Observations
 from synod.engine.units.on_exit import ExitReporter
 from synod.model.commands import AlarmKind
+from synod.model.saved_state import SavedCheck
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import UP_STATES, LocalUnit
 
 HEAD_START_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long an address waits for a preferred instance while another is up. Prefer= must not be a race."""
+_UNPROVEN: Final = SavedCheck(is_unproven=True)
 
 
 class FirstChecks:
-    """Follows each instance from its start to its first successful check. Owns ``view.unproven``."""
+    """Follows each instance from its start to its first successful check. Owns ``view.unproven``.
 
-    def __init__(self, view: NodeView, observations: Observations) -> None:
+    A unit is saved as unproven while it is still down, because it may come up while no agent runs. One that
+    is found up without that record counts as up, like a unit that gains its check while it runs.
+    """
+
+    def __init__(self, view: NodeView, observations: Observations, saved: SavedStates) -> None:
         self._view = view
         self._observations = observations
+        self._saved = saved
         self._unproven: Final[dict[UnitName, Usec]] = view.unit_table()
         view.share_unproven(self._unproven)
-        self._inherited: Final[dict[UnitName, None]] = view.unit_table()
-        """The units that were up before this agent, which has yet to look them up in the log."""
 
     def observe(self, seen: LocalUnit) -> None:
         """Take the state of a unit, before the view does."""
@@ -56,26 +62,21 @@ class FirstChecks:
             return
         before = view.observed(unit)
         if seen.active not in UP_STATES:
-            self._forget(unit)
-        elif not view.are_units_read or unit not in view.observed_units or before.is_unclear:
-            # PID 1 reports states while the agent reads the annotations, so ``before`` may be up already.
-            self._inherited[unit] = None
-        elif (
-            before.active not in UP_STATES
-            or before.restarts != seen.restarts
-            or _has_restarted(before, seen)
-        ):
+            self._forget(unit, _UNPROVEN)
+        elif unit in view.observed_units and not before.is_unclear and _is_new_run(before, seen):
             self._await_monitor(unit)
+        elif unit not in self._unproven and self._saved.check(unit).is_unproven:
+            self._await_monitor(unit, is_asleep=True)
 
     def reconcile(self, unit: UnitName) -> None:
-        """Follow the log, which must be current."""
-        if unit in self._inherited:
-            del self._inherited[unit]
-            if self._view.row(unit).observed.get(self._view.me) == "activating":
-                self._await_monitor(unit, is_asleep=True)
-                self._observations.unit_seen(unit)
-        if unit in self._unproven and not self._is_checked(unit):
+        """Follow the unit's annotation and the log, which must be current."""
+        if not self._view.are_units_read:
+            return
+        if not self._is_checked(unit):
             self.end(unit)
+            self._saved.save(unit, NO_CHECK)
+        elif unit in self._view.observed_units:
+            self.observe(self._view.observed(unit))
 
     def heard(self, unit: UnitName, error: str) -> None:
         """Record that the monitor is about to run a check, or why it cannot."""
@@ -83,11 +84,10 @@ class FirstChecks:
             (self.end if error else self._await_monitor)(unit)
 
     def end(self, unit: UnitName) -> None:
-        """Let an instance count as up. Report that at once: the next agent learns it only from the log."""
+        """Let an instance count as up."""
         if unit in self._unproven:
-            self._forget(unit)
+            self._forget(unit, NO_CHECK)
             self._observations.unit_seen(unit)
-            self._observations.report_now()
             self._view.outbox.enqueue([unit])
 
     def _is_checked(self, unit: UnitName) -> bool:
@@ -101,19 +101,21 @@ class FirstChecks:
         """Wait for the monitor. With ``is_asleep``, it may not ask again before an interval has passed."""
         view = self._view
         if (spec := view.specs.get(unit)) is not None:
+            self._saved.save(unit, _UNPROVEN)
             self._unproven.setdefault(unit, Usec(view.now + HEAD_START_USEC))
             silence = SPARE_USEC + spec.health_timeout_usec + (spec.health_interval_usec if is_asleep else 0)
             view.timers.set((self, unit), Usec(view.now + silence), partial(self.end, unit))
 
-    def _forget(self, unit: UnitName) -> None:
+    def _forget(self, unit: UnitName, record: SavedCheck) -> None:
         self._unproven.pop(unit, None)
-        self._inherited.pop(unit, None)
+        self._saved.save(unit, record)
         self._view.timers.set((self, unit), None)
 
 
-def _has_restarted(before: LocalUnit, seen: LocalUnit) -> bool:
-    """Whether a restart was too fast to show the unit down."""
-    return before.job == "restart" and seen.jobs_done != before.jobs_done
+def _is_new_run(before: LocalUnit, seen: LocalUnit) -> bool:
+    """Whether a unit that is up has started since its last report. A restart may be too fast to show."""
+    has_restarted = before.job == "restart" and seen.jobs_done != before.jobs_done
+    return before.active not in UP_STATES or before.restarts != seen.restarts or has_restarted
 
 
 class HealthFailures:
