@@ -62,10 +62,6 @@ class Observations:
         if not self._proposals.is_pending(self):
             self._view.timers.set(self, self._observe_at, self._report)
 
-    def report_now(self) -> None:
-        """Propose the queued states without waiting for others."""
-        self._report_within(0)
-
     def catch_up(self, annotated: list[UnitName]) -> None:
         """Queue the states that may have changed while this agent had no annotation for their units."""
         view = self._view
