@@ -124,8 +124,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000,
                 level=2, origin=Origin(hardware="h", ended="b0"), hardware_watchdog_usec=9_000_000,
-                machine="virtual"),
-        "9c04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440a77669727475616c",
+                machine="virtual", at_usec=3),
+        "9d04a161a66f6e6c696e65a26231c307ce008954400292a168a26230c2ce00895440a77669727475616c03",
     ),
     (ReportManager(node=A, is_unresponsive=True, lacks_bus=False), "944ca161c3c2"),
     (ReportLag(node=A, is_lagging=True, misses_entries=False, applied=7), "95ccdfa161c3c207"),
@@ -179,8 +179,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (AcknowledgeAlarms(indexes=(7,)), "922d9107"),
     (ResetFailed(units=(DB,)), "922e91aa64622e73657276696365"),
     (
-        Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7, disk="sbd"),
-        "980fa161a26231a6646576696365a162a36f666607a3736264",
+        Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7, disk="sbd", at_usec=3),
+        "990fa161a26231a6646576696365a162a36f666607a373626403",
     ),
     (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7, delays=((B, 5),),
                    disks=((B, "sbd"),)),

@@ -224,6 +224,8 @@ class SetNode:
     """See ``NodeRow.hardware_watchdog_usec``. None leaves the value unchanged."""
     machine: str | None = field(default=None, metadata={SINCE: 3})
     """See ``NodeRow.machine``. None leaves the value unchanged."""
+    at_usec: int = field(default=0, metadata={SINCE: 3})
+    """The time for the alarms about lost jobs, in microseconds since 1970; 0 if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -627,6 +629,8 @@ class Fenced:
     """
     disk: str = field(default="", metadata={SINCE: 3})
     """SBD_DISK or SCSI_DISK if the device is a disk, which only has the node reset itself."""
+    at_usec: int = field(default=0, metadata={SINCE: 3})
+    """The time for the alarms about lost jobs, in microseconds since 1970; 0 if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
