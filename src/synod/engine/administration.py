@@ -11,7 +11,7 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName, state_word
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.proposals import Proposals
+from synod.engine.context.proposals import Proposals, loss_time_usec
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.pause import PauseControl
@@ -206,7 +206,13 @@ class Administration:
         else:
             text = f"an administrator ran synodctl confirm-off on {view.me}"
             command = Fenced(
-                node=name, boot=row.boot, proof=Proof.OPERATOR, by=view.me, text=text, since=row.since
+                node=name,
+                boot=row.boot,
+                proof=Proof.OPERATOR,
+                by=view.me,
+                text=text,
+                since=row.since,
+                at_usec=loss_time_usec(view, self._proposals),
             )
             self.commit(client, command)
 

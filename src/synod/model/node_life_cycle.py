@@ -124,7 +124,8 @@ def _change_node(state: StateTables, row: NodeRow, command: SetNode, index: int)
     units: list[UnitName] = []
     if command.boot and command.boot != row.boot:
         # A new incarnation ends the old grants. Only a reboot proves that per-node units ended too.
-        units = _void(state, row.name, index, lost_at=index if row.is_same_boot(command.boot) else None)
+        lost_at = index if row.is_same_boot(command.boot) else None
+        units = _void(state, row.name, index, command.at_usec, lost_at=lost_at)
         units += shorten_pauses(state.rows.values())
         state.applications.node_changed(row.name, NodeEvent.NEW_INCARNATION, state.nodes, index)
     if command.boot:
@@ -240,19 +241,19 @@ def fenced(state: StateTables, command: Fenced, index: int) -> Change:
             refusal=f"'{command.node}' is {state_word(row.state)} and was reachable in the meantime"
         )
     if (reach := state.reach(row, command.proof, command.disk)).is_partial:
-        return _end_part(state, row, reach, index)
+        return _end_part(state, row, reach, index, command.at_usec)
     lost_at = row.since if command.proof is Proof.LEASE else None
     _set_state(state, row, NodeState.FENCED, index)
     row.newcomer, row.is_going_off = None, command.proof is Proof.OPERATOR
     row.is_proved_off = command.proof is not Proof.LEASE
     granted = [unit for unit, unit_row in state.rows.items() if unit_row.grant_on(row.name) is not None]
     state.applications.inhibitors.begin_delay(row.name, granted, state.nodes, index)
-    units = _void(state, command.node, index, lost_at=lost_at)
+    units = _void(state, command.node, index, command.at_usec, lost_at=lost_at)
     touched = dict.fromkeys([*units, *state.annotations.readopt_all(command.node, index)])
     return Change(units=tuple(touched), nodes=(command.node,))
 
 
-def _end_part(state: StateTables, node: NodeRow, reach: Reach, index: int) -> Change:
+def _end_part(state: StateTables, node: NodeRow, reach: Reach, index: int, at_usec: int) -> Change:
     """End what a proof reaches. The node is not fenced, so it may return with all that it has kept."""
     lost = SetNode(node=node.name, state=NodeState.LOST)
     changed = () if node.state is NodeState.LOST else _change_node(state, node, lost, index).units
@@ -260,7 +261,7 @@ def _end_part(state: StateTables, node: NodeRow, reach: Reach, index: int) -> Ch
     rows = {unit: state.rows[unit] for unit in reach.ended}
     granted = [unit for unit, row in rows.items() if row.grant_on(node.name) is not None]
     state.applications.inhibitors.begin_delay(node.name, granted, state.nodes, index)
-    units = _void(state, node.name, index, lost_at=node.since, among=rows)
+    units = _void(state, node.name, index, at_usec, lost_at=node.since, among=rows)
     return Change(units=tuple(dict.fromkeys((*changed, *units))), nodes=(node.name,))
 
 
@@ -268,6 +269,7 @@ def _void(
     state: StateTables,
     node: NodeName,
     index: int,
+    at_usec: int,
     *,
     lost_at: int | None = None,
     among: dict[UnitName, Row] | None = None,
@@ -277,16 +279,16 @@ def _void(
     units = void(ended, node, state.specs, lost_at=lost_at)
     rows = [state.rows[unit] for unit in units]
     for row in jobs:
-        units += _lose_job(state, row, node, index)
+        units += _lose_job(state, row, node, index, at_usec)
     return units + [name for row in rows for name in start_providers(state, row, Occasion.LOSS, index)]
 
 
-def _lose_job(state: StateTables, row: Row, node: NodeName, index: int) -> list[UnitName]:
+def _lose_job(state: StateTables, row: Row, node: NodeName, index: int, at_usec: int) -> list[UnitName]:
     """Treat a job whose outcome is unknown as failed. The alarm outlasts its next run."""
     if row.failure is None:
         return []
     text = f"'{row.unit}' is not repeated on another node: {UNKNOWN_OUTCOME}. Check its work."
-    alarm = Alarm(node=node, unit=row.unit, text=text, kind=AlarmKind.EVENT, at_usec=row.last_run_usec)
+    alarm = Alarm(node=node, unit=row.unit, text=text, kind=AlarmKind.EVENT, at_usec=at_usec)
     state.alarms = apply_alarm_command(state.alarms, alarm, index)
     transaction = state.transaction(index)
     transaction.ended(row, StopReason.FAILED, has_run=True, is_unclean=False)

@@ -30,6 +30,7 @@ from synod.model.alarms import shortened
 from synod.model.commands import Alarm, AlarmKind, Command, Desired, RequestedRole, SetDesired
 from synod.model.encoding import encode_command
 from synod.model.state import Change
+from synod.model.timers import NoteRun
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """The retry interval: longer than a commit, shorter than an election."""
@@ -214,6 +215,11 @@ class Proposals:
         elif right is not Right.LEADER and view.is_registered:
             # During a replay, the row may still be that of an earlier member with the same name.
             proposal.refusal, proposal.deadline = Change(refusal=reason), self._now
+
+
+def loss_time_usec(view: NodeView, proposals: Proposals) -> int:
+    """Return ``at_usec`` of a command that may end the grants of jobs; 0 while the log cannot record it."""
+    return proposals.boot_time_usec + view.now if view.state.level >= NoteRun.LEVEL else 0
 
 
 def alarm(

@@ -19,7 +19,7 @@ from synod.base.ids import NodeName
 from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.authorization import Authorization
-from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.proposals import Proposals, alarm, loss_time_usec
 from synod.engine.context.timers import first_after
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.fence_need import awaits_power_off, fencers_of, is_back, is_device_needed
@@ -446,7 +446,14 @@ class Fencing:
         else:
             self._view.outbox.report(MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' is fenced: {text}.")
         fenced = Fenced(
-            node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since, disk=disk
+            node=name,
+            boot=row.boot,
+            proof=proof,
+            by=self._view.me,
+            text=text,
+            since=row.since,
+            disk=disk,
+            at_usec=loss_time_usec(self._view, self._proposals),
         )
         self._proposals.ensure((self, name), fenced)
 

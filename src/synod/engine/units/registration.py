@@ -8,7 +8,7 @@ replay of the past, and the node does not act on it.
 from typing import Final
 
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.proposals import Proposals
+from synod.engine.context.proposals import Proposals, loss_time_usec
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.events import HardwareRead
 from synod.engine.units.observations import Observations
@@ -121,5 +121,6 @@ class Registration:
             is_shutdown=view.is_shutting_down,
             hardware_watchdog_usec=None if self._hardware is None else self._hardware.timeout_usec,
             machine=self._machine_news(row),
+            at_usec=loss_time_usec(view, self._proposals),
         )
         self._proposals.ensure(self, command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)
