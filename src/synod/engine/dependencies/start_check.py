@@ -93,7 +93,9 @@ def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
 
     The result is "" if no reason is known.
     """
-    action = "may be started" if row.is_left_alone else "starts"
+    grant = row.grant_on(node)
+    stays_down = row.is_left_alone or (grant is not None and grant.has_job_begun)
+    action = "may be started" if stays_down else "starts"
     return _node_delay(state, node, action) or _last_alarm(state, row, node)
 
 
