@@ -7,10 +7,12 @@ from simtest.world import CheckedWorld
 from synod.engine.protocol.events import TimerRead
 from synod.engine.protocol.requests import Drain, StartTogether, StartUnits, StopUnits
 from synod.engine.status.measurements import describe_measurements
+from synod.engine.status.units import describe_unit
 from synod.sim.machine.bus import BusError
 from tests.scenarios.helpers import (
     MSEC,
     SEC,
+    becomes,
     behave,
     cluster,
     node_of,
@@ -255,3 +257,46 @@ def test_a_start_does_not_join_a_run_whose_end_is_unreported(start: str, repeats
     call = STARTS[start](world, "c")
     world.run(20 * SEC)
     assert (len(begun), call.status, row(world, "job").is_done) == (1, 0, True)
+
+
+@pytest.mark.parametrize("boots", [False, True])
+def test_the_alarm_about_a_lost_job_has_the_time_of_the_loss(boots: bool) -> None:
+    world = at_work()
+    world["b"].power_cut()
+    lost_at = world.clock.now
+    if boots:
+        world["b"].power_on()
+    world.run(30 * SEC)
+    (alarm,) = [one for _, one in node_of(world, "a").state.alarms if one.unit == u("job")]
+    assert lost_at <= alarm.at_usec < world.clock.now
+
+
+@pytest.mark.parametrize("repeats_job", [False, True])
+def test_only_a_lost_job_that_is_repeated_is_said_to_start_elsewhere(repeats_job: bool) -> None:
+    world = at_work(repeats_job=repeats_job)
+    world["b"].power_cut()
+    world.run(2 * SEC)
+    reason = describe_unit(node_of(world, "a"), row(world, "job"))["reason"]
+    premise("which is lost" in reason, "b must be lost and not fenced")
+    assert ("starts elsewhere" in reason) == repeats_job
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("is_fenced", [False, True])
+def test_a_job_that_is_killed_for_its_lease_is_repeated_and_does_not_show_as_failed(is_fenced: bool) -> None:
+    world = at_work(repeats_job=True)
+    world.run(5 * SEC)
+    behave(world, "job", "b", start_usec=20 * SEC, is_unclean=True)
+    synodctl(world, "a", StartUnits(unit=u("job"), is_waiting=False))
+    world.run(2 * SEC)
+    begun = count_runs(world)
+    for peer in "ac":
+        world.network.cut("b", peer)
+    becomes(world, lambda: world["b"].services.show(u("job")).has_failed, "the job is killed")
+    world.run(10 * SEC if is_fenced else 100 * MSEC)
+    world.network.heal_all()
+    world.run(25 * SEC)
+    world["b"].kill_agent()  # the next agent reports every state
+    world.run(2 * SEC)
+    shown = describe_unit(node_of(world, "a"), row(world, "job"))
+    assert (len(begun), "b" in begun, shown["failed"], shown["health"]) == (1, not is_fenced, False, "ok")

@@ -103,6 +103,7 @@ class GrantPermit:
             self._gates.close(unit)
             self._life.drop(unit)
             self._rogues.reconcile(unit, view.observed(unit))
+            self._job_runs.forget_interruption(unit)
         else:
             self._rogues.forget(unit)
             self._per_node.forget(unit)
@@ -193,7 +194,7 @@ class GrantPermit:
         if not seen.is_down or seen.job == "start":
             return False
         if seen.is_batch:
-            return instance.state in _ENDING
+            return instance.state in _ENDING and not self._job_runs.is_repeated(seen)
         is_explained = view.must_stop_for_lease(seen.unit) or self._is_stop_requested(seen.unit)
         has_failed = instance.attempt.has_failed(seen) and not instance.attempt.had_stop_job
         is_failing = has_failed and instance.state is RunState.RUNNING

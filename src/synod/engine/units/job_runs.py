@@ -18,9 +18,11 @@ from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import StampTimer
 from synod.engine.units import endings
 from synod.engine.units.instance import Instance, RunState
+from synod.engine.units.reset import reset_local_units
 from synod.model.commands import FINISHED_NORMALLY, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.timers import NoteRun
+from synod.model.unit_state import LocalUnit
 
 
 class JobRuns:
@@ -96,6 +98,18 @@ class JobRuns:
         if (end := endings.report(view, instance, StopReason.FINISHED, FINISHED_NORMALLY)).has_worked:
             return end
         return replace(end, ending=StopReason.FAILED, reason="it was interrupted", is_failed_oneshot=True)
+
+    def is_repeated(self, seen: LocalUnit) -> bool:
+        """Whether a job with RepeatJob=yes was killed for its lease, which is no failure of its own."""
+        spec = self._view.spec(seen.unit)
+        is_killed = seen.has_failed and seen.unit in self._view.overdue
+        return is_killed and spec is not None and spec.repeats_job
+
+    def forget_interruption(self, unit: UnitName) -> None:
+        """Reset the failed state that a stop has left here, once the job has succeeded on another node."""
+        row = self._view.row(unit)
+        if self._is_job(unit) and row.is_done and self._view.me not in row.fail_counts:
+            reset_local_units(self._view, [unit])
 
     def complete(self, end: Release, served_request: int) -> Release:
         """Add to a job's release the last request that its run has served, and the time of its success."""
