@@ -4,7 +4,7 @@
 The tests ask the simulated machines. They never read the log's fail counts.
 """
 
-from itertools import pairwise
+from itertools import pairwise, product
 
 import pytest
 
@@ -68,6 +68,36 @@ def test_a_daemon_is_started_again_after_any_exit(end: str, *, is_per_node: bool
     getattr(world["b"].services, end)(DB)
     world.run(SEC)
     assert (where(world, "db"), runs(world)) == ("b", 2)
+
+
+@pytest.mark.sweep(keep=9)
+@pytest.mark.parametrize(
+    ("end", "is_per_node"),
+    [
+        *product(["finish", "crash", "failed start", "crash under a new agent"], [False, True]),
+        ("stop", True),
+    ],
+)
+def test_the_end_of_a_run_whose_provider_failed_during_its_start(end: str, *, is_per_node: bool) -> None:
+    """The gate has closed, so PID 1 has skipped the hold."""
+    db = on("db", "b", requires="disk", after="disk", instances=None if is_per_node else 1)
+    world = cluster(on("disk", "a"), db)
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=2 * SEC, failures=int(end == "failed start"))
+    synodctl(world, "a", StartUnits(unit=DB, is_waiting=False))
+    world.run(SEC)
+    behave(world, "disk", start_usec=10 * SEC)
+    world["a"].services.crash(u("disk"))
+    world.run(2 * SEC)
+    if end == "crash under a new agent":
+        world["b"].kill_agent()
+        world.run(4 * SEC)
+    if end == "stop":
+        systemctl(world, "b", "stop", "db")
+    elif end != "failed start":
+        getattr(world["b"].services, end.split()[0])(DB)
+    world.run(20 * SEC)
+    assert where(world, "db") == ("" if end == "stop" else "b")
 
 
 @KINDS

@@ -160,6 +160,8 @@ class Attempt:
     """
     had_stop_job: bool = False
     """A stop job, of whatever origin, has reached the unit since it was last seen starting or up."""
+    lacks_hold: bool = False
+    """The unit ran behind a closed gate, at which PID 1 skips its hold. So the hold proves no stop job."""
     is_inherited: bool = False
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""
@@ -225,6 +227,10 @@ class Attempt:
         if is_open and seen.is_up:
             self.failure = ""  # a start or restart job has replaced the agent's stop job
 
+    def note_hold(self, hold: LocalUnit, *, runs_behind_gate: bool) -> None:
+        """Update ``lacks_hold``."""
+        self.lacks_hold = hold.is_down and (self.lacks_hold or runs_behind_gate)
+
     def note_gate_closed(self) -> None:
         """Record that the gate may have kept PID 1 from starting the unit."""
         self.was_gate_closed = True
@@ -263,6 +269,7 @@ class Attempt:
     def reset(self) -> None:
         """Forget the evidence from which a unit that is down would be considered to have exited."""
         self.is_inherited, self.has_begun, self.was_refused, self.failure = False, False, False, ""
+        self.lacks_hold = False
 
 
 @dataclass(slots=True)

@@ -174,6 +174,8 @@ class LifeCycle:
         instance.note_activity(seen)
         instance.note_hold(is_judged=instance.has_hold and seen.is_down)
         was_open = unit in view.open_gates
+        has_run = not seen.is_down or (seen.has_failed and instance.is_starting)
+        instance.attempt.note_hold(view.observed(hold_of(unit)), runs_behind_gate=has_run and not was_open)
         is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not instance.has_job)
         # During the boot no job waits at the gate, so PID 1 may have skipped the parts of this start.
         is_incomplete = seen.parts and view.is_booting and seen.is_down and not was_open
@@ -243,12 +245,16 @@ class LifeCycle:
         return view.jobs.is_stale(hold)
 
     def _as_proved(self, instance: Instance, end: Release) -> Release:
-        """Put an end down to a stop job, unless the hold, a refusal or a restart disproves it."""
+        """Put an end down to a stop job, unless the hold, a refusal or a restart disproves it.
+
+        A run without a hold has ended by itself, unless its stop job was observed.
+        """
         if self._view.observed(hold_of(end.unit)).is_up or instance.attempt.was_refused:
             return replace(end, had_stop_job=False)
         if self.restarts.has_begun(end.unit):
             return replace(end, had_stop_job=False, reason="its restart has not started it")
-        return replace(end, had_stop_job=True)
+        is_own_end = instance.attempt.lacks_hold and not instance.attempt.had_stop_job
+        return end if is_own_end else replace(end, had_stop_job=True)
 
     # Stops
 
