@@ -7,6 +7,7 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
+from synod.base.messages import MessageId
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.model.spec import Reaction
 from tests.scenarios.helpers import (
@@ -15,6 +16,7 @@ from tests.scenarios.helpers import (
     becomes,
     behave,
     cluster,
+    said,
     spec,
     synodctl,
     systemctl,
@@ -143,3 +145,41 @@ def test_both_return_after_a_power_loss_of_all_nodes(is_requested: bool) -> None
     for machine in world.machines.values():
         machine.power_on()
     becomes(world, lambda: len(where(world, "vip")) == 1 and where(world, "proxy") == "abc", "it runs")
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("restart_usec", [None, 2 * SEC])
+def test_it_stays_while_an_instance_that_has_failed_awaits_its_first_check(restart_usec: int | None) -> None:
+    world = started(nodes="b", health_check="check")
+    behave(world, "proxy", failures=1000, restart_usec=restart_usec)
+    world["b"].services.crash(u("proxy"))
+    world.run(10 * SEC)
+    behave(world, "proxy", failures=0)
+    world["b"].failing_checks[u("proxy")] = None
+    becomes(world, lambda: where(world, "proxy") == "b", "the instance has started")
+    del world["b"].failing_checks[u("proxy")]
+    rests(world, "b", "b")
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("obstacle", ["Nodes=", "drain", "power"])
+def test_another_follower_waits_if_it_cannot_go_to_the_instance_that_is_up(obstacle: str) -> None:
+    bound = {"binds_to": "proxy", "after": "proxy", "colocate_with": "proxy", "prefer": "c:10"}
+    app = spec("app", nodes="c" if obstacle == "Nodes=" else "", **bound)
+    proxy = spec("proxy", instances=None, after="vip", requires="vip", nodes="b c")
+    world = cluster(replace(VIP, when_failed=Reaction.IGNORE), proxy, app)
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("app"), is_waiting=True)).status == 0
+    becomes(world, lambda: (where(world, "proxy"), where(world, "app")) == ("bc", "c"), "all run")
+    world["b"].services.crash(u("vip"))
+    world.run(5 * SEC)
+    if obstacle == "drain":
+        synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
+    elif obstacle == "power":
+        world["b"].power_cut()
+        world.run(5 * SEC)
+    world["c"].services.crash(u("proxy"))
+    world.run(5 * SEC)
+    assert len(said(world["c"], MessageId.UNIT_STOPPED, "app")) <= 1
+    synodctl(world, "a", StartUnits(unit=u("vip"), is_waiting=False))
+    becomes(world, lambda: where(world, "app") == "c", "app runs again")

@@ -472,11 +472,11 @@ class NodePermit:
         The result does not depend on whether the follower is up, or the two would stop each other in turn.
         """
         view, seen = self._view, self._view.observed(unit)
-        if seen.is_up or not starts_after_follower(view, unit):
+        if view.is_ready(unit) or not starts_after_follower(view, unit):
             return False
         if self._retries.is_pausing(unit) or self._causes.awaited_provider(unit) is not None:
             return False
-        is_starting = seen.is_called or view.jobs.is_being_started(unit)
+        is_starting = seen.is_called or view.jobs.is_being_started(unit) or unit in view.unproven
         return self.is_pending(unit) or (is_starting and self._may_be_here(unit))
 
     def cancel(self, unit: UnitName) -> None:
