@@ -512,15 +512,17 @@ class _Draft:
     def _is_deserted(self, follower: Row, row: Row, node: NodeName) -> bool:
         """Whether a follower has stopped with the instance on its node, and is not to wait for its return.
 
-        It then goes to an instance that is up. An address never waits. Any other unit does, unless the
-        instance cannot start before another of its followers.
+        It leaves only if it would then be placed beside an instance that is up. An address never waits. Any
+        other unit does, unless the instance cannot start before another of its followers.
         """
         spec = follower.spec
         if spec is None or not (follower.has_been_up and follower.has_ended_on(node)):
             return False
         is_blocked = row.unit in spec.needed and node in row.waiting_on and row.has_ended_on(node)
         is_free = is_blocked or spec.is_address_of(row.unit)
-        return is_free and is_up_elsewhere(self._state, row.unit, node, self._placed)
+        if not (is_free and is_up_elsewhere(self._state, row.unit, node, self._placed)):
+            return False
+        return row.observed.get(self._placer.replace(follower, node) or node) in UP_STATES
 
     def _was_never_started(self, row: Row, node: NodeName) -> bool:
         """Whether a per-node unit is down on a node without a request, a stop or a failure."""
