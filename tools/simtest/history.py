@@ -121,6 +121,10 @@ class History(Checker):
         """When each unit last went down with its machine."""
         self.failed: dict[UnitName, dict[NodeName, int]] = {}
         """When a unit last failed or exited on each node, unless it has come back since."""
+        self.first_failed: dict[UnitName, int] = {}
+        """When each unit failed for the first time."""
+        self.last_failed: dict[tuple[UnitName, NodeName], int] = {}
+        """When a unit last failed on a node, even if it has come back since."""
         self.node_lost_at = 0
         """When a machine last booted, or lost a process with its power."""
         self.vanished: dict[NodeName, bool] = {}
@@ -350,7 +354,8 @@ class History(Checker):
 
     def note_failure(self, unit: UnitName, node: NodeName) -> None:
         """Record a failure of a unit. Only those that leave no failed state need a call from outside."""
-        self.failed.setdefault(unit, {})[node] = self._clock.now
+        self.failed.setdefault(unit, {})[node] = self.last_failed[unit, node] = self._clock.now
+        self.first_failed.setdefault(unit, self._clock.now)
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Record a boot, or the start or the end of a unit."""

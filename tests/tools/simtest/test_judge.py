@@ -7,31 +7,35 @@ import pytest
 
 from mutants.liveness import (
     fences_no_lost_node,
+    gives_up_after_the_last_node,
     refuses_every_node,
     starts_no_provider,
     starts_stopped_providers,
     takes_a_clean_exit_for_the_end,
 )
-from simtest.convergence import converge, outlast
+from simtest.convergence import converge, outlast, repair_all
 from simtest.core.tally import Tally
 from simtest.core.violation import ViolationError
 from simtest.faults import Fault, do
-from simtest.obstacles import prevent_starts
+from simtest.obstacles import ENGINE, prevent_starts, stop_local_dependency
 from simtest.world import CheckedWorld
 from synod.api.problems import Problem
 from synod.base.health import Health
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.transaction import Transaction
+from synod.sim.machine.unit_files import UnitFile
 from tests.scenarios.helpers import (
     DB,
     SEC,
     WEB,
     behave,
     cluster,
+    on,
     spec,
     synodctl,
     systemctl,
+    u,
     where,
     with_devices,
 )
@@ -162,3 +166,46 @@ def test_a_second_instance_that_is_not_recovered_is_caught(monkeypatch: Patch) -
     world.history.rest()
     with pytest.raises(ViolationError, match=r"L1 down: web\.service has 1 of 2"):
         converge(world, rest_usec=SEC)
+
+
+@pytest.mark.parametrize(("seconds", "is_mutated"), [(10, True), (70, False)])
+def test_only_the_first_pause_before_a_group_moves_is_limited_like_any_other(
+    monkeypatch: Patch, seconds: int, *, is_mutated: bool
+) -> None:
+    world = cluster(spec("db", prefer="b:10"), on("web", "b", colocate_with="db"))
+    for unit in (DB, WEB):
+        assert synodctl(world, "a", StartUnits(unit=unit.unit, is_waiting=True)).status == 0
+    converge(world, rest_usec=SEC)
+    if is_mutated:
+        gives_up_after_the_last_node(monkeypatch)
+    behave(world, "db", "b", failures=1000)
+    world["b"].services.crash(DB.unit)
+    world.run(seconds * SEC)
+    repair_all(world)
+    with pytest.raises(ViolationError, match=r"L1 down: web\.service") if is_mutated else nullcontext():
+        converge(world, rest_usec=SEC)
+    assert where(world, "web") == ""
+
+
+@pytest.mark.parametrize("nodes", ["b", "bc"])
+def test_a_local_stop_behind_a_failed_stop_excuses_only_its_own_node(monkeypatch: Patch, nodes: str) -> None:
+    role = on("role", "b", binds_to="db", after="db")
+    world = cluster(on("db", "b"), role, on("web", *nodes, prefer="b:10"))
+    machine = world["b"]
+    machine.files.plain[ENGINE] = None
+    machine.files.local += [
+        UnitFile(unit=one.unit, requires=(ENGINE,), after=(ENGINE,)) for one in (DB, WEB)
+    ]
+    machine.files.load(machine.specs)
+    behave(world, "role", needs_teardown=True)
+    for name in ("role", "web"):
+        assert synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True)).status == 0
+    converge(world, rest_usec=SEC)
+    if nodes == "bc":
+        refuses_every_node(monkeypatch)
+    machine.services.crash(role.unit)
+    world.run(SEC)
+    stop_local_dependency(world, machine, DB.unit, 0)
+    with pytest.raises(ViolationError, match=r"L1 down: web\.service") if nodes == "bc" else nullcontext():
+        outlast(world, 0)
+    assert where(world, "web") == ""

@@ -12,8 +12,10 @@ from typing import Final
 
 from simtest.checks.base import is_active, is_down
 from simtest.history import Write, conflicts, pulled_in, reach, stops_with, value_of
+from simtest.obstacles import ENGINE
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC
 from synod.log.protocol.two_node import PAIR
 from synod.model.attributes import FAILED, PASSED
 from synod.model.commands import RequestedRole
@@ -26,6 +28,9 @@ _ORDINARY: Final = Behaviour()
 _VOTERS_MAX: Final = 5
 _ATTEMPTS_MAX: Final = 10
 """A unit whose next so many starts or stops fail has a lasting fault. The cluster outlasts any fewer."""
+_FIRST_LONG_PAUSE_USEC: Final = 60 * USEC_PER_SEC
+_LAST_LONG_PAUSE_USEC: Final = 600 * USEC_PER_SEC
+"""The pause before an attempt that moves running units grows from the first of these to the last."""
 
 
 class Verdict(IntEnum):
@@ -372,7 +377,15 @@ class Scene:
     def _is_open(self, spec: UnitSpec, name: NodeName) -> bool:
         is_plain = not spec.spread and self._machines[name].specs.get(spec.unit) == spec
         is_met = not spec.where or self._passes_checks(spec, name) is True
-        return is_plain and is_met and self._is_fit(spec, name) and self._drained[name] is False
+        is_usable = self._drained[name] is False and not self._awaits_local_stop(spec.unit, name)
+        return is_plain and is_met and self._is_fit(spec, name) and is_usable
+
+    def _awaits_local_stop(self, unit: UnitName, name: NodeName) -> bool:
+        """Whether a unit's start would cancel a stop of ENGINE, which waits because a stop has failed."""
+        machine = self._machines[name]
+        if not self.unstopped or machine.services.show(ENGINE).job != "stop" or is_active(machine, unit):
+            return False
+        return any(one.unit == unit and ENGINE in one.requires for one in machine.files.local)
 
     def _passes_checks(self, spec: UnitSpec, name: NodeName) -> bool | None:
         """Whether the checks of a node meet Where=; None unless it only tests checks that run there."""
@@ -452,8 +465,16 @@ class Scene:
             and self.is_wanted(spec.unit)
             and not (self.may_be_batch(spec.unit) or self.has_opted_out(spec.unit))
             and self._is_open(spec, name)
+            and not self._may_pause_long(spec.unit, name)
             for spec in group
         )
+
+    def _may_pause_long(self, unit: UnitName, name: NodeName) -> bool:
+        """Whether a unit may have failed on a node after the first long pause. The next one is longer."""
+        last = self._history.last_failed.get((unit, name))
+        if last is None or self._world.clock.now - last > _LAST_LONG_PAUSE_USEC:
+            return False
+        return last - self._history.first_failed[unit] >= _FIRST_LONG_PAUSE_USEC
 
 
 def _are_apart(one: UnitSpec, other: UnitSpec) -> bool:
