@@ -136,6 +136,10 @@ def _change_node(state: StateTables, row: NodeRow, command: SetNode, index: int)
         units += retry_on(state.rows.values(), row.name)
     _set_state(state, row, command.state, index)
     row.is_going_off = command.is_shutdown
+    if row.state is NodeState.LOST:
+        transaction = state.transaction(index)
+        transaction.lose(row.name)
+        units += transaction.touched
     if row.state is NodeState.LEFT:
         members.end_tokens_of(state.tokens, row.name)
         units += give_up_waiting(state.rows.values(), row.name)

@@ -134,7 +134,7 @@ class StateTables:
 
     def transaction(self, index: int) -> Transaction:
         """Begin a change of desired states by the entry at ``index``."""
-        return Transaction(self.rows, self.edges, index, self.level)
+        return Transaction(self.rows, self.edges, index, self.level, self.nodes)
 
     def lacking(self, units: tuple[UnitName, ...], desired: Desired) -> list[UnitName]:
         """List those of the units that have an adopted annotation, but not this desired state."""

@@ -14,19 +14,22 @@ Invariant 4: a masked unit has the desired state stopped. A start that requires 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from typing import Final
 
-from synod.base.ids import UnitName
-from synod.model.commands import Desired, StopReason
-from synod.model.rows import Row
+from synod.base.ids import NodeName, UnitName
+from synod.model.commands import Desired, NodeState, StopReason
+from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges
 from synod.model.unit_recovery import of_jobs
 from synod.model.unit_state import UP_STATES
 
 Rows = Mapping[UnitName, Row]
+Nodes = Mapping[NodeName, NodeRow]
 CIRCLES_MAX: Final = 5
 """How often a unit's exit may lead to its own start. StartLimitBurst= has the same default."""
 PROVIDERS_LEVEL: Final = 2
 """The feature level from which the log records who has stopped a unit, for providers.py."""
+LOST_PROVIDER_LEVEL: Final = 3
+"""The feature level from which the stop of a unit on a lost node reaches its dependents without a proof."""
 
 
 def stopping_cause(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
@@ -190,8 +193,11 @@ def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
 class Transaction:
     """The changes of desired state that one entry makes; ``touched`` lists the affected units."""
 
-    def __init__(self, rows: Rows, edges: Edges, index: int, level: int = 1) -> None:
+    def __init__(
+        self, rows: Rows, edges: Edges, index: int, level: int = 1, nodes: Nodes | None = None
+    ) -> None:
         self.level: Final = level
+        self._nodes = nodes if nodes is not None and level >= LOST_PROVIDER_LEVEL else {}
         self._rows = rows
         self._edges = edges
         self._index = index
@@ -368,6 +374,12 @@ class Transaction:
         if row.desired is Desired.STOPPED and not row.grants:
             self._recheck_later(row)
 
+    def lose(self, node: NodeName) -> None:
+        """Pass on the stops of the units on a lost node, whose barriers cannot arrive."""
+        for row in self._rows.values() if node in self._nodes else ():
+            if row.stopping.get(node) == row.unit:
+                self._hold(self._outliving(row), row)
+
     def mark_stopped_with(self, row: Row) -> None:
         """Keep down the units that stop with a stopped unit."""
         self._hold(self._companions([row.unit], may_run), row)
@@ -530,8 +542,11 @@ class Transaction:
         return [one for one in users if is_left_without(self._rows, one, row)]
 
     def _outliving(self, row: Row) -> list[UnitName]:
-        """List the units that still run although they require this unit and it is not up."""
-        return [] if row.is_seen_up else [one.unit for one in self._needing(row) if one.is_seen_alive]
+        """List the units that still run although they require this unit, and no barrier can stop them."""
+        up = (self._nodes.get(node) for node, seen in row.observed.items() if seen in UP_STATES)
+        if any(node is None or node.state is not NodeState.LOST for node in up):
+            return []
+        return [one.unit for one in self._needing(row) if one.is_seen_alive]
 
     def _hold(self, units: Iterable[UnitName], by: Row) -> None:
         for name in units:

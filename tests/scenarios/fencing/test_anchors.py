@@ -225,6 +225,23 @@ def test_its_stop_is_not_confirmed_while_its_node_is_lost() -> None:
     becomes(world, lambda: not world["b"].services.is_in_use(u("db")), "db has stopped", 60 * SEC)
 
 
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("pause_usec", [0, 5 * SEC])
+def test_its_stop_reaches_what_requires_it_while_its_node_is_lost(pause_usec: int) -> None:
+    world = cluster(DB, on("web", "c", requires="db", after="db"))
+    world.run(3 * SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(2 * SEC)
+    world["b"].power_cut()
+    world.run(pause_usec)
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    becomes(world, lambda: where(world, "web") == "", "web has stopped", 20 * SEC)
+    world["b"].power_on()
+    world.run(10 * SEC)
+    assert systemctl(world, "b", "start", "db").status == 0
+    becomes(world, lambda: where(world, "web") == "c", "web is back")
+
+
 def test_it_restarts_after_a_crash_although_the_watchdog_is_not_armed() -> None:
     world = running(DB)
     world["b"].services.crash(u("db"))
