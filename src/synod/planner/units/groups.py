@@ -5,13 +5,13 @@ A follower goes where the unit that it names goes. If it names several units, an
 node, the others have to go there too, or the follower cannot run. This module finds a node for the group.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import data, disk_rules
 from synod.model.node_checks import pending_checks
 from synod.model.obstacles import ANNOTATION
-from synod.model.rows import Row, may_run
+from synod.model.rows import NodeRow, Row, may_run
 from synod.model.spec_index import closure
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import all_obstacles
@@ -37,23 +37,41 @@ def all_followers(state: ClusterState, unit: UnitName) -> list[UnitName]:
     return list(closure([unit], lambda name: state.edges.followed_by.get(name, ())))[1:]
 
 
+def tied_followers(state: ClusterState, units: Iterable[UnitName]) -> list[Row]:
+    """List the followers in the groups of these units, placed or not, and among the units themselves.
+
+    The followers of a unit with several instances are not tied to each other.
+    """
+    rows = state.rows
+
+    def neighbors(unit: UnitName) -> list[UnitName]:
+        named = (name for name in rows[unit].followed if name in rows and rows[name].is_single)
+        return [*named, *(name for name in state.edges.followed_by.get(unit, ()) if name in rows)]
+
+    return [
+        rows[name] for name in closure(filter(rows.__contains__, units), neighbors) if rows[name].followed
+    ]
+
+
 def _is_settled(row: Row) -> bool:
     """Whether a unit should run, and has its single instance on a node that it is not leaving."""
     return row.is_single and row.is_wanted and len(row.grants) == len(row.staying_on) == 1
 
 
 def cannot_follow(state: ClusterState, row: Row) -> bool:
-    """Whether a unit's annotation or data excludes the node of a single instance that it is colocated with.
+    """Whether a unit is excluded from the node of a single instance that it is colocated with."""
+    partners = filter(_is_settled, (state.rows[name] for name in row.followed if name in state.rows))
+    return any(is_excluded(state, row, state.nodes[name]) for other in partners for name in other.hosts())
+
+
+def is_excluded(state: ClusterState, row: Row, node: NodeRow) -> bool:
+    """Whether a unit's annotation or data excludes a node.
 
     A check whose first result is pending does not count, because the group would move in vain.
     """
-    partners = filter(_is_settled, (state.rows[name] for name in row.followed if name in state.rows))
-    nodes = (state.nodes[name] for other in partners for name in other.hosts())
-    return any(
-        not may_run(row, node, ANNOTATION, pending_checks(state.rows, state.edges, node))
-        or data.obstacle(row, node.name)
-        or disk_rules.file_system_obstacle(row, node.name)
-        for node in nodes
+    is_allowed = may_run(row, node, ANNOTATION, pending_checks(state.rows, state.edges, node))
+    return not is_allowed or bool(
+        data.obstacle(row, node.name) or disk_rules.file_system_obstacle(row, node.name)
     )
 
 

@@ -59,7 +59,7 @@ from synod.planner.units.constraints import (
     placement,
     separated_units,
 )
-from synod.planner.units.groups import all_followers, cannot_follow, common_node, members
+from synod.planner.units.groups import cannot_follow, common_node, is_excluded, members, tied_followers
 from synod.planner.units.placer import Placer, importance, in_turn
 from synod.planner.units.roles import awaited_standby
 from synod.planner.units.score import Table
@@ -144,21 +144,19 @@ def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | Non
 def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
     """Return the given units, and the waiting units whose placement may depend on them.
 
-    Units that wait for capacity depend on every unit that uses capacity, and on units that could move now
-    that a separated unit is gone. Units that may fail back (Failback=yes) are always included, because any
-    unit may have been in their way.
+    A follower depends on every unit of its group. Units that wait for capacity depend on every unit that
+    uses capacity, and on units that could move now that a separated unit is gone. Units that may fail back
+    (Failback=yes) are always included, because any unit may have been in their way.
     """
     found, rows, edges = dict.fromkeys(units), state.rows, state.edges
-    near = dict(found)
+    near, followers = dict(found), waiting(tied_followers(state, found))
     for unit in list(found):
         spec = rows[unit].spec if unit in rows else None
         separated = spec.separate_from if spec is not None else ()
         apart = (*edges.separated_from.get(unit, ()), *separated)
         near |= dict.fromkeys(apart)
-        # A retry may open a node for the whole group. Any other change reaches it unit by unit.
-        has_failed = unit in rows and bool(rows[unit].fail_counts)
-        followers = all_followers(state, unit) if has_failed else list(edges.followed_by.get(unit, ()))
-        found |= {name: None for name in (*followers, *apart) if name in rows and is_waiting(rows[name])}
+        found |= {name: None for name in apart if name in rows and is_waiting(rows[name])}
+    found |= dict.fromkeys(row.unit for row in followers)
     specs = [rows[unit].spec for unit in (*found, *near) if unit in rows]
     if any(spec is not None and spec.needs_room for spec in specs):
         found |= dict.fromkeys(row.unit for row in waiting(sized(state)))
@@ -539,9 +537,17 @@ class _Draft:
         if any(self._is_leaving(other, grant) for other, grant in grants):
             return  # the group is planned again when that unit has been placed
         node = common_node(self._state, self._placer, row, group)
+        if node is None or any(map(self._is_joining, tied_followers(self._state, [row.unit]))):
+            return
         for other, grant in grants:
-            if node not in (None, grant.node):  # a follower in the group may be leaving by now
+            if grant.node != node:  # a follower in the group may be leaving by now
                 self._revoke(other, grant, f"{row.unit} needs it on {node} (ColocateWith=)", node)
+
+    def _is_joining(self, row: Row) -> bool:
+        """Whether a follower is about to be placed, as after a crash. Its group is then planned again."""
+        if not (row.is_single and is_waiting(row)):
+            return False
+        return bool(self._placed.get(row.unit) or self._placer.open_nodes(row, self._placed))
 
     def _call_away(self, row: Row) -> None:
         """Move the unit that this follower is colocated with off a node where the follower keeps failing."""
@@ -557,9 +563,15 @@ class _Draft:
             for name in group:
                 supposed[name] = tuple(node for node in supposed.get(name, ()) if node != home)
             nodes = self._placer.open_nodes(head, supposed)
-            is_better_off = home not in nodes and bool(nodes)
+            is_better_off = home not in nodes and any(not self._strands_peer(row, node) for node in nodes)
             if grant is not None and head.is_due and is_better_off:
                 self._take_back(head, grant, f"the colocated unit {row.unit} failed there too often")
+
+    def _strands_peer(self, row: Row, node: NodeName) -> bool:
+        """Whether a placed unit of a follower's group, of at least its priority, may not run on a node."""
+        state, rank = self._state, importance(row)[0]
+        peers = (one for one in members(state, row.unit) if importance(one)[0] <= rank)
+        return any(is_excluded(state, one, state.nodes[node]) for one in peers)
 
     def _group(self, unit: UnitName, node: NodeName) -> dict[UnitName, None]:
         """Return a unit and the units on a node that it follows, directly or indirectly."""

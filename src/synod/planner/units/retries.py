@@ -11,8 +11,9 @@ from synod.base.ids import NodeName
 from synod.model.rows import FailCount, Row
 from synod.model.state import ClusterState
 from synod.model.unit_recovery import lacks_node
+from synod.model.unit_state import UP_STATES
 from synod.planner.units.constraints import placement, required_partners
-from synod.planner.units.groups import all_followers
+from synod.planner.units.groups import tied_followers
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import Placement, Withdrawal, decide
 
@@ -25,11 +26,13 @@ def retry_nodes(state: ClusterState, row: Row) -> tuple[list[NodeName], list[Nod
     failed = sorted(node for node in row.fail_counts if row.is_given_up_on(node) and not row.grant_on(node))
     if row.spec is None or not failed:
         return [], []
-    if not lacks_node(row):  # but a follower may need one of those nodes
-        is_needed = any(lacks_node(state.rows[name]) for name in all_followers(state, row.unit))
-        return [], failed if row.grants and is_needed else []
-    is_missing = len(row.counted) < (row.spec.instances or 0)
     looping = list(filter(row.is_given_up_on, row.staying_on))  # systemd keeps restarting it there
+    is_content = not lacks_node(row) or (_is_up(row) and not looping)  # a retry may have succeeded
+    if is_content and row.grants and any(map(lacks_node, _others(state, row))):
+        return [], failed  # another unit may need the group on one of those nodes
+    if not lacks_node(row):
+        return [], []
+    is_missing = len(row.counted) < (row.spec.instances or 0)
     direct = [state.rows[name] for name in state.edges.followed_by.get(row.unit, ())]
     if not is_missing and any(
         one.grant_on(node) for one in direct if _outlasts(one, row) for node in looping
@@ -44,6 +47,21 @@ def retry_nodes(state: ClusterState, row: Row) -> tuple[list[NodeName], list[Nod
         if score.is_open or (score.can_be_cleared and not row.fail_counts[node].retries)
     ]
     return free if is_missing or looping else [], [node for node in scores if node not in free]
+
+
+def is_group_down(state: ClusterState, row: Row) -> bool:
+    """Whether an instance of a unit is down, or one of a follower in its group that should run."""
+    return not _is_up(row) or any(one.is_due and not _is_up(one) for one in _others(state, row))
+
+
+def _others(state: ClusterState, row: Row) -> list[Row]:
+    return [one for one in tied_followers(state, [row.unit]) if one.unit != row.unit]
+
+
+def _is_up(row: Row) -> bool:
+    """Whether as many instances are up as Instances= asks for. That holds for any per-node unit."""
+    count = sum(row.observed.get(node) in UP_STATES for node in row.hosts())
+    return row.spec is None or count >= (row.spec.instances or 0)
 
 
 def _outlasts(follower: Row, row: Row) -> bool:
