@@ -32,7 +32,7 @@ from synod.model.state import Change
 from synod.model.transaction import is_needed
 from synod.model.unit_recovery import long_pause_usec, pause_usec
 from synod.model.unit_state import UP_STATES
-from synod.planner.units.retries import retry_nodes
+from synod.planner.units.retries import is_group_down, retry_nodes
 
 UNNEEDED_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long an unneeded unit stays up: a unit that will need it may still be waiting for other units."""
@@ -69,6 +69,8 @@ class Expiry:
         """The retries that follow a long pause, each with its key in ``_long_retries``."""
         self._long_retries: dict[tuple[UnitName, int], int] = {}
         """The number of such retries by unit and revision, for as long as the unit has a fail count."""
+        self._failed_at: dict[tuple[UnitName, NodeName, int], Usec] = {}
+        """When each unit reached its present fail count on each node."""
         self._scanned_at = -1
         """The log index at which the rows were last scanned. Only a new entry can change the result."""
 
@@ -85,10 +87,13 @@ class Expiry:
             self._long_retries = {
                 key: count for key, count in self._long_retries.items() if self._view.row(key[0]).fail_counts
             }
+            rows = [self._view.row(unit) for unit in self._timed.read()]
+            failures = [(row.unit, node, one.count) for row in rows for node, one in row.fail_counts.items()]
+            self._failed_at = {failure: self._failed_at.get(failure, now) for failure in failures}
             self._timeouts = {}
-            for unit in self._timed.read():
-                with self._view.defects.confine(unit):
-                    self._timeouts.update(self._find(self._view.row(unit)))
+            for row in rows:
+                with self._view.defects.confine(row.unit):
+                    self._timeouts.update(self._find(row))
             self._since = {command: self._since.get(command, now) for command in self._timeouts}
         for command, since in self._since.items():
             if since + self._timeouts[command] <= now:
@@ -107,8 +112,13 @@ class Expiry:
         self, row: Row, soon: list[NodeName], later: list[NodeName], expire_usec: int
     ) -> Iterator[tuple[TimedCommand, int]]:
         if soon:
+            # The pause began with the last failure, even if the unit has run on another node since. The
+            # shortest pause remains, so that no node is opened in the moment between two grants.
+            command = _retry(row, soon)
+            failed_at = max(self._failed_at[row.unit, node, count] for node, count in command.counts)
+            passed = self._since.get(command, self._view.now) - failed_at
             pause = pause_usec(min(row.fail_counts[node].retries for node in soon))
-            yield _retry(row, soon), min(pause, expire_usec)
+            yield command, min(max(pause - passed, pause_usec(0)), expire_usec)
         if later:
             command, key = _retry(row, later), (row.unit, row.revision)
             self._long_pauses[command] = key
@@ -121,8 +131,8 @@ class Expiry:
             return
         soon, later = retry_nodes(self._view.state, row) if row.fail_counts else ([], [])
         are_up = [row.observed.get(node) in UP_STATES for node in row.hosts()]
-        # While an instance is down, only a retry opens a node. An expiry would cut a long pause short.
-        retried = (*soon, *later) if sum(are_up) < (spec.instances or 0) else ()
+        # While a part of the group is down, only a retry opens a node. An expiry would shorten a long pause.
+        retried = (*soon, *later) if (soon or later) and is_group_down(self._view.state, row) else ()
         is_complete = any(are_up) if row.is_floating else all(are_up)
         for node, fail_count in row.fail_counts.items():
             # Otherwise a unit that fails slowly would alternate between two nodes, and never reach a third.
