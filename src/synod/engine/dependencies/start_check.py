@@ -33,6 +33,7 @@ from synod.model.grants import is_stranded, start_lock_holder
 from synod.model.levels import upgrade_wait
 from synod.model.rows import Row, file_errors
 from synod.model.spec import UnitSpec
+from synod.model.spec_index import closure
 from synod.model.state import ClusterState
 from synod.model.tickets import is_replaced_by
 from synod.model.unit_recovery import skips
@@ -164,8 +165,9 @@ class StartCheck:
         self._cache: dict[UnitName, CheckResult] | None = None
         self._memos: dict[object, dict[UnitName, bool]] = {}
         self._unsatisfiable: dict[UnitName, bool] = {}
+        self._failing: dict[UnitName, bool] = {}
         self._inputs: tuple[object, ...] = ()
-        """All that _grounds() reads, as of the results in ``_unsatisfiable``."""
+        """All that the results in ``_unsatisfiable`` and ``_failing`` depend on."""
 
     @contextmanager
     def caching(self) -> Iterator[None]:
@@ -279,6 +281,9 @@ class StartCheck:
         found |= dict.fromkeys(edges.followed_by.get(unit, ()))
         found |= {name: None for name, cause in self._barriers.stopped_by.items() if cause == unit}
         row = self._view.row(unit)
+        if AUTO_RESTART in row.observed.groups:  # that state may not last until the next poll (recheck.py)
+            for name in closure([unit], lambda one: edges.needed_by.get(one, ())):
+                found |= dict.fromkeys(edges.before.get(name, ()))
         for name in edges.after.get(unit, ()) if row.desired is Desired.STOPPED or row.lacks else ():
             is_awaited = row.desired is Desired.STOPPED or is_replaced_by(row, self._view.row(name))
             if is_awaited and not self._view.open_gates.get(name):
@@ -328,10 +333,30 @@ class StartCheck:
         """
         row = self._view.row(unit)
         states = self._readiness.pending_states(unit)
+        if not states.isdisjoint(MOVING_STATES) and (row.is_per_node or row.is_frozen):
+            return True
+        return self._expects_instance(unit) and not self.has_failed_once(unit)
+
+    def has_failed_once(self, unit: UnitName) -> bool:
+        """Whether a unit waits for Restart=, or for a provider that does. That may go on forever.
+
+        On a single node its start job would have failed, so only the units that need it go on waiting.
+        """
+        self._forget_outdated()
+        return holds(unit, self._failure_grounds, self._failing)
+
+    def _failure_grounds(self, unit: UnitName) -> list[Collection[UnitName]]:
+        """List the sets of providers that fail a unit's start job if all of their members have failed."""
+        spec, states = self._view.spec(unit), self._readiness.pending_states(unit)
         if states == {AUTO_RESTART}:
-            return False  # its start has failed, and may keep failing forever
-        is_changing = not states.isdisjoint(MOVING_STATES)
-        return (is_changing and (row.is_per_node or row.is_frozen)) or self._expects_instance(unit)
+            return [()]
+        if spec is None or not states.isdisjoint(MOVING_STATES):
+            return []
+        needs = (name for name in spec.needed if not is_later_provider(self._view, unit, name))
+        choices = [*((name,) for name in needs if not self._has_completed(name, spec)), spec.requires_any]
+        return [
+            one for one in choices if one and not any(self._readiness.serves(name, spec) for name in one)
+        ]
 
     def has_propagated_stop(self, unit: UnitName) -> bool:
         """Whether a unit stopped with another unit that stays down, and has not been requested since."""
@@ -402,17 +427,20 @@ class StartCheck:
 
         Other units then do not wait for the unit.
         """
-        view = self._view
-        shared = view.state.applied, self._readiness.revision, view.state
-        inputs = (*shared, view.specs, tuple(view.claimed), view.overrides())
-        if inputs != self._inputs:
-            self._unsatisfiable = {}
-        self._inputs = inputs  # the next comparison is then by identity
+        self._forget_outdated()
         if not holds(unit, self._grounds, self._unsatisfiable):
             return False
         if not given and not self._is_stuck(unit):
             return True
         return holds(unit, lambda name: self._grounds(name, given if name == unit else (*given, unit)), {})
+
+    def _forget_outdated(self) -> None:
+        view = self._view
+        shared = view.state.applied, self._readiness.revision, view.state
+        inputs = (*shared, view.specs, tuple(view.claimed), view.overrides())
+        if inputs != self._inputs:
+            self._unsatisfiable, self._failing = {}, {}
+        self._inputs = inputs  # the next comparison is then by identity
 
     def _grounds(self, unit: UnitName, given: tuple[UnitName, ...] = ()) -> list[Collection[UnitName]]:
         """List the sets of providers that make a unit unsatisfiable if all of their members are."""
