@@ -75,6 +75,27 @@ def test_a_unit_that_fails_again_and_again_is_waited_for_once(instances: int | N
     assert (where(world, "web"), row(world, "db").is_wanted) == ("c", True)
 
 
+@pytest.mark.parametrize("wants", ["", "app"])
+@pytest.mark.parametrize("key", ["requires", "binds_to", "requires_any"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_no_unit_is_waited_for_whose_provider_fails_again_and_again(
+    instances: int | None, key: str, wants: str
+) -> None:
+    world = cluster(
+        on("db", "b", instances=instances),
+        on("cache", "a", **{key: "db"}, after="db"),
+        on("app", "a", requires="cache", after="cache"),
+        on("web", "c", after="app", wants=wants),
+    )
+    behave(world, "db", start_usec=1700 * MSEC, failures=1000, restart_usec=300 * MSEC)
+    for name in ("db", "app", "web"):
+        world.synodctl("a", StartUnits(unit=u(name), is_waiting=False))
+        world.run(300 * MSEC)
+    assert not where(world, "web")
+    world.run(4 * SEC)
+    assert (where(world, "app"), where(world, "web")) == ("", "c")
+
+
 def test_an_instance_is_waited_for_while_its_restart_waits() -> None:
     world = cluster(on("disk", "a"), on("db", "b", instances=None, after="disk"), on("web", "c", after="db"))
     systemctl(world, "b", "start", "db")

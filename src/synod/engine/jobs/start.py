@@ -56,7 +56,7 @@ from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.per_node import NodePermit
 from synod.model.commands import Desired, StopReason
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
-from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
+from synod.model.unit_state import bound_of, mirror_of
 
 REPLY_MARGIN_USEC: Final = Usec(5 * USEC_PER_SEC)
 """Added to a helper's start timeout, so that the agent's reply ends the helper before PID 1 does."""
@@ -485,7 +485,7 @@ class StartRequests:
         # STATUS_USEC after the await's call, PID 1 has reported the jobs of the local units that need the
         # provider. Before that, the await may look optional although it is not.
         is_known = request.received_at + STATUS_USEC <= self._view.now
-        has_failed = is_known and self._readiness.pending_states(request.unit) == {AUTO_RESTART}
+        has_failed = is_known and self._start_check.has_failed_once(request.unit)
         is_optional = request.is_optional or (is_known and self._only_delays_starts(request.unit))
         is_not_starting = is_optional and not self._start_check.may_come_up(request.unit)
         is_over = has_failed or self._start_wait.is_over(request)
