@@ -44,6 +44,33 @@ def test_a_group_returns_to_the_node_of_a_follower_after_the_long_pauses(
     becomes(world, lambda: where(world, "web") == where(world, "db") == "b", "all run", 20 * SEC)
 
 
+@pytest.mark.parametrize("followed", ["ip", "db"])
+@pytest.mark.parametrize("can_move", [True, False])
+def test_the_start_of_a_follower_waits_if_its_group_moves_for_it(followed: str, *, can_move: bool) -> None:
+    world = cluster(
+        spec("ip", prefer="a:10"),
+        on("db", *("ab" if can_move else "a"), colocate_with="ip"),
+        on("web", "b", colocate_with=followed),
+    )
+    world.run(3 * SEC)
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
+    for name in ("ip", "db"):
+        behave(world, name, start_usec=SEC, stop_usec=SEC)
+        synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True))
+    assert where(world, "db") == "a"
+    reply = world.wait(world.synodctl("c", StartUnits(unit=u("web"), is_waiting=True)), 10 * SEC)
+    assert (reply.status, where(world, "web")) == ((0, "b") if can_move else (1, ""))
+
+
+def test_a_drain_does_not_fail_for_a_follower_that_was_down_before() -> None:
+    world = cluster(on("ip", "a", "c", prefer="a:10"), on("web", "b", colocate_with="ip"))
+    world.run(3 * SEC)
+    synodctl(world, "a", StartUnits(unit=u("ip"), is_waiting=True))
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    reply = synodctl(world, "a", Drain(node=world["a"].name, is_drained=True, is_waiting=True))
+    assert (reply.status, where(world, "ip")) == (0, "c")
+
+
 @pytest.mark.parametrize("then", ["stop", "crash"])
 def test_a_follower_gets_the_group_only_when_its_rival_is_stopped(then: str) -> None:
     world = cluster(

@@ -18,6 +18,7 @@ from synod.model.obstacles import ANNOTATION, NODE, Rule
 from synod.model.rows import Row, may_run
 from synod.model.spec import UnitSpec
 from synod.planner.units import constraints
+from synod.planner.units.groups import cannot_follow, is_excluded
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import plan
 from synod.planner.units.score import Table
@@ -67,13 +68,20 @@ class Eligibility:
         return self._placer[1].shortage(row, node)
 
     def awaits_group(self, row: Row) -> bool:
-        """Whether a failed unit waits for the units in its ColocateWith= to move to another node."""
+        """Whether a unit without a node waits for the units in its ColocateWith= to move to another node."""
         state = self._view.state
-        if row.spec is None or not row.spec.colocate_with or not row.fail_counts:
+        if row.spec is None or not row.spec.colocate_with:
             return False
         partners = map(self._view.row, constraints.required_partners(state, row.spec))
-        is_leaving = any(grant.is_revoked for other in partners for grant in other.grants.values())
-        return is_leaving or plan(state, [row.unit]) is not None
+        leaving = [other for other in partners if any(grant.is_revoked for grant in other.grants.values())]
+        if row.fail_counts:
+            return bool(leaving) or plan(state, [row.unit]) is not None
+        # A move for the sake of this unit names its target. Another move, as for a drain, may not help it.
+        planned = plan(state, [row.unit]) if len(row.followed) > 1 or cannot_follow(state, row) else None
+        targets = {other.pin for other in leaving} | {one.to for one in (planned.revokes if planned else ())}
+        return any(
+            name in targets and not is_excluded(state, row, node) for name, node in state.nodes.items()
+        )
 
     def awaits_score(self, row: Row) -> bool:
         """Whether only Where= keeps a unit off a node, and tests a check or the score for a promotion."""
