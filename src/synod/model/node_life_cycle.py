@@ -36,10 +36,12 @@ from synod.model.rows import LEASED_SHUTDOWN_LEVEL, PRERELEASE_LEVEL, NodeRow, R
 from synod.model.state_tables import StateTables
 from synod.model.unit_recovery import (
     FAILBACK_LEVEL,
+    GROUP_RETRY_LEVEL,
     RETRY_LEVEL,
+    after_pause,
     drop_moves,
     give_up_waiting,
-    retry_on,
+    lacks_node,
     shorten_pauses,
 )
 
@@ -133,7 +135,7 @@ def _change_node(state: StateTables, row: NodeRow, command: SetNode, index: int)
     if NodeState.ONLINE in (command.state, row.state) and command.state is not row.state:
         units += _note_presence(state, row.name, is_back=command.state is NodeState.ONLINE)
     if row.state is NodeState.LOST and command.state is NodeState.ONLINE and state.level >= RETRY_LEVEL:
-        units += retry_on(state.rows.values(), row.name)
+        units += _retry_on(state, row.name)
     _set_state(state, row, command.state, index)
     row.is_going_off = command.is_shutdown
     if row.state is NodeState.LOST:
@@ -154,6 +156,19 @@ def _note_presence(state: StateTables, node: NodeName, *, is_back: bool) -> list
     """Record that a node may run units again, or no longer. Return the affected units."""
     returning = failback.allow(state.rows.values(), state.level) if is_back else []
     return list(dict.fromkeys((*returning, *drop_moves(state.rows.values(), node))))
+
+
+def _retry_on(state: StateTables, node: NodeName) -> list[UnitName]:
+    """End the pauses on a node that was drained or lost, and may have been repaired. Return the units."""
+
+    def is_needed(row: Row) -> bool:
+        has_group = bool(row.grants) and state.level >= GROUP_RETRY_LEVEL
+        return lacks_node(row) or (has_group and any(map(lacks_node, state.tied_followers([row.unit]))))
+
+    found = [row for row in state.rows.values() if row.is_given_up_on(node) and is_needed(row)]
+    for row in found:
+        row.fail_counts[node] = after_pause(row.fail_counts[node])
+    return [row.unit for row in found]
 
 
 def _set_state(state: StateTables, row: NodeRow, new: NodeState, index: int) -> None:
@@ -183,7 +198,7 @@ def drain(state: StateTables, command: DrainNode) -> Change:
     if command.is_drained:
         units += give_up_waiting(state.rows.values(), row.name)
     elif was_drained and state.level >= RETRY_LEVEL:
-        units += retry_on(state.rows.values(), row.name)
+        units += _retry_on(state, row.name)
     return Change(units=tuple(units), nodes=(command.node,))
 
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The data of the replicated state, and the queries about it. state.py applies the entries of the log."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from synod.base.codec import SINCE
@@ -17,7 +18,7 @@ from synod.model.proofs import Reach, reach_of
 from synod.model.providers import Providers
 from synod.model.rows import NodeRow, Row
 from synod.model.sites.table import SiteTable
-from synod.model.spec_index import Edges, SpecIndex
+from synod.model.spec_index import Edges, SpecIndex, closure
 from synod.model.tickets import Ticket
 from synod.model.transaction import Transaction
 
@@ -108,6 +109,23 @@ class StateTables:
     def providers(self) -> Providers:
         """The rule that starts the providers of a takeover. The result is valid until the next entry."""
         return Providers(self.rows, self.nodes, self.specs, self.edges, self.level)
+
+    def tied_followers(self, units: Iterable[UnitName]) -> list[Row]:
+        """List the followers in the groups of these units, placed or not, and among the units themselves.
+
+        The followers of a unit with several instances are not tied to each other.
+        """
+        rows = self.rows
+
+        def neighbors(unit: UnitName) -> list[UnitName]:
+            named = (name for name in rows[unit].followed if name in rows and rows[name].is_single)
+            return [*named, *(name for name in self.edges.followed_by.get(unit, ()) if name in rows)]
+
+        return [
+            rows[name]
+            for name in closure(filter(rows.__contains__, units), neighbors)
+            if rows[name].followed
+        ]
 
     def level_refusal(self, command: Join | SetNode) -> str:
         """Return why the feature level of a node's agent is too low for this cluster, or ""."""

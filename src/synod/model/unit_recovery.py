@@ -47,6 +47,8 @@ RETRY_LEVEL: Final = 2
 """The feature level from which invariant 3 holds. Before, the log treats every unit as a batch unit."""
 JOB_FAILURE_LEVEL: Final = 3
 """The feature level from which the failure of a job counts against its node."""
+GROUP_RETRY_LEVEL: Final = 3
+"""The feature level from which a returning node is also tried at once for the sake of a follower."""
 PAUSE_MAX_SEC: Final = 60
 """The longest pause between two attempts. The first is a second, and each is twice the one before."""
 COUNT_MAX: Final = 1 << 31
@@ -189,14 +191,6 @@ def retry(row: Row | None, command: Retry) -> str:
     }
     counts |= {node: after_pause(fail_count) for node, fail_count in due.items() if not fail_count.may_retry}
     return "" if due else f"the fail counts of '{command.unit}' have changed"
-
-
-def retry_on(rows: Iterable[Row], node: NodeName) -> list[UnitName]:
-    """End the pauses on a node that was drained or lost, and may have been repaired. Return the units."""
-    found = [row for row in rows if row.is_given_up_on(node) and lacks_node(row)]
-    for row in found:
-        row.fail_counts[node] = after_pause(row.fail_counts[node])
-    return [row.unit for row in found]
 
 
 def shorten_pauses(rows: Iterable[Row]) -> list[UnitName]:

@@ -44,6 +44,28 @@ def test_a_group_returns_to_the_node_of_a_follower_after_the_long_pauses(
     becomes(world, lambda: where(world, "web") == where(world, "db") == "b", "all run", 20 * SEC)
 
 
+@pytest.mark.parametrize("broken", ["ip", "db"])
+@pytest.mark.parametrize("has_follower", [True, False])
+def test_an_undrain_brings_a_group_back_at_once_if_it_has_left_a_follower_behind(
+    broken: str, *, has_follower: bool
+) -> None:
+    world = started(
+        spec("ip", prefer="b:10"),
+        spec("db", colocate_with="ip", priority=1),
+        on("web", "b", colocate_with="ip"),
+    )
+    behave(world, broken, "b", failures=BROKEN)
+    world["b"].services.crash(u(broken))
+    becomes(world, lambda: where(world, "db") in ("a", "c"), "the group has left web behind")
+    if not has_follower:
+        synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
+    synodctl(world, "a", Drain(node=world["b"].name, is_drained=True))
+    behave(world, broken, failures=0)
+    synodctl(world, "a", Drain(node=world["b"].name, is_drained=False))
+    world.run(5 * SEC)
+    assert (where(world, "db") == "b", where(world, "web") == "b") == (has_follower, has_follower)
+
+
 @pytest.mark.parametrize("followed", ["ip", "db"])
 @pytest.mark.parametrize("can_move", [True, False])
 def test_the_start_of_a_follower_waits_if_its_group_moves_for_it(followed: str, *, can_move: bool) -> None:

@@ -5,7 +5,7 @@ A follower goes where the unit that it names goes. If it names several units, an
 node, the others have to go there too, or the follower cannot run. This module finds a node for the group.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import data, disk_rules
@@ -35,22 +35,6 @@ def members(state: ClusterState, unit: UnitName) -> list[Row]:
 def all_followers(state: ClusterState, unit: UnitName) -> list[UnitName]:
     """List the units that follow a unit, directly or through others."""
     return list(closure([unit], lambda name: state.edges.followed_by.get(name, ())))[1:]
-
-
-def tied_followers(state: ClusterState, units: Iterable[UnitName]) -> list[Row]:
-    """List the followers in the groups of these units, placed or not, and among the units themselves.
-
-    The followers of a unit with several instances are not tied to each other.
-    """
-    rows = state.rows
-
-    def neighbors(unit: UnitName) -> list[UnitName]:
-        named = (name for name in rows[unit].followed if name in rows and rows[name].is_single)
-        return [*named, *(name for name in state.edges.followed_by.get(unit, ()) if name in rows)]
-
-    return [
-        rows[name] for name in closure(filter(rows.__contains__, units), neighbors) if rows[name].followed
-    ]
 
 
 def _is_settled(row: Row) -> bool:

@@ -59,7 +59,7 @@ from synod.planner.units.constraints import (
     placement,
     separated_units,
 )
-from synod.planner.units.groups import cannot_follow, common_node, is_excluded, members, tied_followers
+from synod.planner.units.groups import cannot_follow, common_node, is_excluded, members
 from synod.planner.units.placer import Placer, importance, in_turn
 from synod.planner.units.roles import awaited_standby
 from synod.planner.units.score import Table
@@ -149,7 +149,7 @@ def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
     (Failback=yes) are always included, because any unit may have been in their way.
     """
     found, rows, edges = dict.fromkeys(units), state.rows, state.edges
-    near, followers = dict(found), waiting(tied_followers(state, found))
+    near, followers = dict(found), waiting(state.tied_followers(found))
     for unit in list(found):
         spec = rows[unit].spec if unit in rows else None
         separated = spec.separate_from if spec is not None else ()
@@ -537,7 +537,7 @@ class _Draft:
         if any(self._is_leaving(other, grant) for other, grant in grants):
             return  # the group is planned again when that unit has been placed
         node = common_node(self._state, self._placer, row, group)
-        if node is None or any(map(self._is_joining, tied_followers(self._state, [row.unit]))):
+        if node is None or any(map(self._is_joining, self._state.tied_followers([row.unit]))):
             return
         for other, grant in grants:
             if grant.node != node:  # a follower in the group may be leaving by now

@@ -13,7 +13,6 @@ from synod.model.state import ClusterState
 from synod.model.unit_recovery import lacks_node
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.constraints import placement, required_partners
-from synod.planner.units.groups import tied_followers
 from synod.planner.units.placer import Placer
 from synod.planner.units.plan import Placement, Withdrawal, decide
 
@@ -55,7 +54,7 @@ def is_group_down(state: ClusterState, row: Row) -> bool:
 
 
 def _others(state: ClusterState, row: Row) -> list[Row]:
-    return [one for one in tied_followers(state, [row.unit]) if one.unit != row.unit]
+    return [one for one in state.tied_followers([row.unit]) if one.unit != row.unit]
 
 
 def _is_up(row: Row) -> bool:
