@@ -136,8 +136,10 @@ def test_a_bad_backing_device_is_named(module_lab: Cluster) -> None:
     wait_warning(cluster, "/dev/vg0/b of /dev/drbd1 on 'node2' is in use")
     assert primaries(cluster) == []
 
-    sh(cluster, "node1", f"lvchange -ay vg0/a; systemctl start {RESOURCE}")
-    sh(cluster, "node2", f"dmsetup remove holder; systemctl start {RESOURCE}")
+    # The first start may join the job of a retry that began before the repair.
+    start = f"systemctl start {RESOURCE} || systemctl start {RESOURCE}"
+    sh(cluster, "node1", f"lvchange -ay vg0/a; {start}")
+    sh(cluster, "node2", f"dmsetup remove holder; {start}")
     wait_warning(
         cluster, "/dev/vg0/b on 'node1' has 16777216 bytes, /dev/vg0/b on 'node2' has 12582912 bytes"
     )
