@@ -264,3 +264,17 @@ def test_a_request_that_is_merged_into_the_job_of_the_agent_lasts(
         cluster.ask("node1", "stop", unit="engine.service", wait=True)
         desired = "stopped" if is_named else "started"
         cluster.wait(lambda: cluster.show("app.service")["desired"] == desired, f"app is {desired}")
+
+
+@BOTH_RELEASES
+@pytest.mark.parametrize("verb", ["daemon-reload", "daemon-reexec", "reset-failed", "kill -s CONT app"])
+def test_other_requests_during_a_stop_job_of_the_agent_do_not_stop_a_moving_unit(
+    cluster: Cluster, verb: str
+) -> None:
+    unit = f"{SERVICE}ExecStop=/bin/sleep 3\n[X-Synod]\nPrefer=node1:10\n"
+    with cluster.units({"app.service": unit}):
+        cluster.ask("node3", "start", unit="app.service", wait=True)
+        wait = "until [ $(systemctl is-active app) = deactivating ]; do sleep 0.05; done"
+        cluster.ok("node1", "sh", "-c", f"synodctl move app.service node2; {wait}; systemctl {verb}")
+        cluster.wait(lambda: cluster.active("app.service") == ["node2"], "app has moved")
+        assert cluster.show("app.service")["desired"] == "started"
