@@ -233,6 +233,7 @@ class Components:
             self.exit_reporter,
             self.pending_starts,
             restart_deps,
+            self.rogues,
         )
         self.moves: Final = MoveReplies(view, self.readiness, self.start_check, lambda: log_core.quorate)
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)

@@ -390,6 +390,21 @@ def test_a_rogue_copy_is_alarmed_and_stopped() -> None:
     assert said(world[other], MessageId.ROGUE_COPY, "db")
 
 
+def test_the_hold_of_a_rogue_copy_waits_for_no_node() -> None:
+    world = cluster(on("db", "a", "b"), on("web", "c", requires="db", after="db"))
+    systemctl(world, "a", "start", "web")
+    home = where(world, "db")
+    other = "ab".replace(home, "")
+    world.run(3 * SEC)
+    world.observers = ()
+    world["c"].power_cut()
+    world[other].run[f"grant/{u('db')}"] = 1
+    world[other].services.run("start", u("db"), lambda _: None)
+    world.run(SEC)
+    assert world[other].services.runs(u("db")) == 1
+    assert not world[other].services.is_populated(u("db"))
+
+
 def test_a_node_s_state_is_shown() -> None:
     world = cluster()
     leader = world.leader()

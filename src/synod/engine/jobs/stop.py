@@ -36,6 +36,7 @@ from synod.engine.units.controllers import Controllers
 from synod.engine.units.instance import RunState
 from synod.engine.units.life_cycle import LifeCycle
 from synod.engine.units.on_exit import ExitReporter
+from synod.engine.units.rogue import RogueInstances
 from synod.model.commands import UnitExited
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.stop_origin import OriginKind, StopOrigin
@@ -61,6 +62,7 @@ class StopRequests:
         exit_reporter: ExitReporter,
         pending_starts: PendingStarts,
         restart_deps: RestartDependencies,
+        rogues: RogueInstances,
     ) -> None:
         self._view = view
         self._barriers = barriers
@@ -74,6 +76,7 @@ class StopRequests:
         self._exit_reporter = exit_reporter
         self._pending_starts = pending_starts
         self._restart_deps = restart_deps
+        self._rogues = rogues
         barriers.stops.observe(self._merged)
         self._resumed: dict[UnitName, bool] = view.unit_table()
         """The units that resume() has seen, each with whether it still waits for the origin of a stop."""
@@ -110,6 +113,10 @@ class StopRequests:
     def _classify(self, client: int, request: HoldRequest, cause: StopCause | None) -> None:
         unit, spec = request.unit, self._view.spec(request.unit)
         self._view.timers.set((self, client), None)
+        if self._rogues.is_rogue(unit):
+            # It serves no dependent, and an unreachable node must not prolong a second copy.
+            self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
+            return
         if spec is None or not self._view.is_member:
             # The unit is no longer annotated, or there is no cluster, so it has no dependents elsewhere.
             self._barriers.raise_(unit, client)

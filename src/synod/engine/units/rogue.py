@@ -51,6 +51,11 @@ class RogueInstances:
         """
         alarm(self._view, self._proposals, MessageId.FORGED_FILE, f"{self._view.me}: {text}.")
 
+    def is_rogue(self, unit: UnitName) -> bool:
+        """Whether this agent has raised the alarm about the unit's present run."""
+        spec = self._view.spec(unit)
+        return unit in self._rogues and spec is not None and spec.is_exclusive
+
     def forget(self, unit: UnitName) -> None:
         """Stop treating a unit as rogue, because it has a grant."""
         self._rogues.pop(unit, None)
