@@ -51,3 +51,33 @@ def test_a_restart(cluster: Cluster, service: str, annotation: str) -> None:
     with hanging(cluster, service, annotation):
         cluster.ok("node1", "synodctl", "restart", UNIT)
         assert cluster.active(UNIT) == [HOME]
+
+
+@KINDS
+def test_a_unit_whose_gate_closes_during_its_start_gets_its_hold(cluster: Cluster, annotation: str) -> None:
+    """The provider fails and hangs in its next start, so the gate stays closed."""
+    disk, hold, go = "disk.service", f"synod-hold@{UNIT}.service", "/run/go-on"
+    waits = f"ExecStartPre=/bin/sh -c 'until rm {go} 2>/dev/null; do sleep 0.1; done'\n"
+    head = "[Service]\nTimeoutStartSec=infinity\n"
+    needs = f"[X-Synod]\n{annotation}Requires={disk}\nAfter={disk}\n"
+    units = {
+        disk: f"{head}{PRE}[X-Synod]\nNodes=node1\n",
+        UNIT: f"{head}{waits}ExecStart=/bin/sleep infinity\n{needs}",
+    }
+
+    def is_open() -> bool:
+        return cluster.run(HOME, "test", "-e", f"/run/synod/grant/{UNIT}").returncode == 0
+
+    with cluster.units(units):
+        cluster.ok("node1", "synodctl", "start", UNIT)
+        cluster.wait(lambda: cluster.property(HOME, UNIT, "ActiveState") == "activating", "the start begins")
+        cluster.ok("node1", "touch", MARK)
+        cluster.ok("node1", "systemctl", "kill", "--signal=KILL", disk)
+        cluster.wait(lambda: not is_open(), "the gate closes")
+        cluster.ok(HOME, "touch", go)
+        cluster.wait(lambda: cluster.active(hold) == [HOME], "the hold is active")
+        assert not is_open()
+        cluster.ok(HOME, "systemctl", "stop", UNIT)
+        assert cluster.show(UNIT, HOME)["desired"] == ("stopped" if annotation == EXCLUSIVE else "started")
+        cluster.ok("node1", "synodctl", "stop", "--wait", UNIT, disk)
+        cluster.ok("node1", "synodctl", "reset-failed", disk)

@@ -227,7 +227,7 @@ def test_a_start_that_takes_too_long_is_a_failure_for_others() -> None:
 
 
 def test_a_unit_stopped_while_starting_goes_down_after_its_dependents() -> None:
-    """Its gate was closed before it was up, so it has no hold that would ask."""
+    """It has no hold yet that would ask."""
     world = cluster(on("db", "a", "c"), on("web", "b", requires="db", after="db"))
     becomes(world, lambda: voters(world) == ("a", "b", "c"), "all vote")
     assert systemctl(world, "b", "start", "web").status == 0

@@ -191,3 +191,18 @@ def test_a_unit_that_has_no_node_can_be_stopped_on_any_node() -> None:
     world["a"].power_on()
     world.run(20 * SEC)
     assert where(world, "app") == ""
+
+
+@KINDS
+def test_a_unit_whose_provider_failed_during_its_start_is_recovered(instances: int | None) -> None:
+    app = on("app", "a", requires="disk", after="disk", instances=instances)
+    world = started("bound", on("disk", "b"), app, start_usec=2 * SEC)
+    behave(world, "disk", start_usec=10 * SEC)
+    world["b"].services.crash(u("disk"))
+    world.run(2 * SEC)
+    assert where(world, "app") == "a"
+    world["a"].services.crash(ENGINE)
+    world.run(SEC)
+    assert where(world, "app") == ""
+    world.run(20 * SEC)
+    assert where(world, "app") == "a"

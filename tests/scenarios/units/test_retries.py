@@ -73,13 +73,15 @@ def test_a_daemon_is_started_again_after_any_exit(end: str, *, is_per_node: bool
 @pytest.mark.sweep(keep=9)
 @pytest.mark.parametrize(
     ("end", "is_per_node"),
-    [
-        *product(["finish", "crash", "failed start", "crash under a new agent"], [False, True]),
-        ("stop", True),
-    ],
+    list(
+        product(
+            ["finish", "crash", "failed start", "crash under a new agent", "crash without an agent", "stop"],
+            [False, True],
+        )
+    ),
 )
 def test_the_end_of_a_run_whose_provider_failed_during_its_start(end: str, *, is_per_node: bool) -> None:
-    """The gate has closed, so PID 1 has skipped the hold."""
+    """The gate is closed when PID 1 checks the conditions of the hold."""
     db = on("db", "b", requires="disk", after="disk", instances=None if is_per_node else 1)
     world = cluster(on("disk", "a"), db)
     world.run(3 * SEC)
@@ -89,9 +91,9 @@ def test_the_end_of_a_run_whose_provider_failed_during_its_start(end: str, *, is
     behave(world, "disk", start_usec=10 * SEC)
     world["a"].services.crash(u("disk"))
     world.run(2 * SEC)
-    if end == "crash under a new agent":
+    if end.endswith("agent"):
         world["b"].kill_agent()
-        world.run(4 * SEC)
+        world.run(4 * SEC if end == "crash under a new agent" else 0)
     if end == "stop":
         systemctl(world, "b", "stop", "db")
     elif end != "failed start":

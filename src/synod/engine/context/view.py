@@ -713,7 +713,7 @@ class NodeView:
         return unit in self.open_gates or self.jobs.is_stale(unit) or self.jobs.is_being_started(unit)
 
     def is_without_hold(self, unit: UnitName) -> bool:
-        """Whether the unit is up and its hold is down. This persists if the gate closed during the start."""
+        """Whether the unit is up and its hold is down. The agent starts a hold only at an open gate."""
         return self.observed(unit).is_up and self.observed(hold_of(unit)).is_down
 
     def may_run_exclusive(self, ignored: Container[UnitName] = ()) -> bool:

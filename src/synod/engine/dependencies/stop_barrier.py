@@ -195,8 +195,8 @@ class StopBarriers:
 
         If the unit's hold is up, the job is allowed, because the hold will have the barrier raised.
         Otherwise this method raises the barrier, and the job is allowed once the barrier is answered. That
-        is necessary in two cases. If the gate closed before the unit's start finished, PID 1 has skipped the
-        hold. If the unit has lost its annotation, its stop no longer waits for the hold.
+        is necessary in two cases. A unit that is starting, or was found running, may have no hold yet.
+        If the unit has lost its annotation, its stop no longer waits for the hold.
         """
         is_forgotten = self._view.are_units_read and unit not in self._view.specs
         if self._view.observed(hold_of(unit)).is_up and not is_forgotten:

@@ -4,9 +4,9 @@
 Every unit but a batch unit must stay active; see ``is_batch()``. The end of an instance of any kind is
 described by a ``Release``, so that ``unit_recovery.is_loss()`` is the one test of whether it is recovered.
 
-The hold shows how an instance has ended, even to a new agent. It becomes active after every start that has
-passed the gate, also after a start that failed or was skipped, and only a stop job ends it. So an instance
-that is down while its hold is active has ended by itself.
+The hold shows how an instance has ended, even to a new agent. It becomes active after each start that leaves
+the unit running. If the gate is open, it also does so after a start that failed or was skipped. Only a stop
+job ends it. So an instance that is down while its hold is active has ended by itself.
 """
 
 from dataclasses import replace

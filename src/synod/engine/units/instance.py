@@ -161,7 +161,7 @@ class Attempt:
     had_stop_job: bool = False
     """A stop job, of whatever origin, has reached the unit since it was last seen starting or up."""
     lacks_hold: bool = False
-    """The unit ran behind a closed gate, at which PID 1 skips its hold. So the hold proves no stop job."""
+    """The gate is closed, so PID 1 skips the hold if the start fails. The hold then proves no stop job."""
     is_inherited: bool = False
     """An earlier agent opened the gate, and this agent has observed no start."""
     failure: str = ""

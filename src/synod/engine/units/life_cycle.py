@@ -247,7 +247,7 @@ class LifeCycle:
     def _as_proved(self, instance: Instance, end: Release) -> Release:
         """Put an end down to a stop job, unless the hold, a refusal or a restart disproves it.
 
-        A run without a hold has ended by itself, unless its stop job was observed.
+        A start that has left no hold has ended by itself, unless its stop job was observed.
         """
         if self._view.observed(hold_of(end.unit)).is_up or instance.attempt.was_refused:
             return replace(end, had_stop_job=False)

@@ -429,7 +429,8 @@ class ServiceManager:
             return "again"
         if unit.active == "activating":
             return ""
-        if unit.is_kept(self._around.exists):
+        subject = self._units.get(unit.file.subject) if unit.file.joins_run else None
+        if unit.is_kept(self._around.exists, is_waived=subject is not None and subject.has_invocation_link):
             return "done"
         # Only with After= (systemd's unit_verify_deps()). Without it, both units start concurrently.
         ordered = (other for other in unit.file.binds_to if other in unit.file.after)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from synod.base.ids import UnitName
-from synod.model.unit_state import LocalUnit, hold_of
+from synod.model.unit_state import DOWN_STATES, LocalUnit, hold_of
 from synod.sim.machine.unit_files import Behaviour, UnitFile
 
 
@@ -77,10 +77,15 @@ class Unit:
     overdue: list[Callable[[], None]] = field(default_factory=list)
     """What its processes would have done while they were frozen."""
 
-    def is_kept(self, exists: Callable[[str], bool]) -> bool:
+    @property
+    def has_invocation_link(self) -> bool:
+        """Whether /run/systemd/units has its link, which PID 1 removes whenever the unit goes down."""
+        return self.active not in DOWN_STATES and self.sub != "auto-restart"
+
+    def is_kept(self, exists: Callable[[str], bool], *, is_waived: bool) -> bool:
         """Evaluate the unit's conditions, record the result, and return whether its start is skipped."""
         file, self.has_worked = self.file, False
-        self.was_skipped = self.behaviour.is_skipped or not all(map(exists, file.needs))
+        self.was_skipped = self.behaviour.is_skipped or not (is_waived or all(map(exists, file.needs)))
         self.was_skipped = self.was_skipped or (bool(file.needs_not) and all(map(exists, file.needs_not)))
         return self.was_skipped
 

@@ -36,6 +36,8 @@ class UnitFile:
     before: tuple[UnitName, ...] = ()
     needs: tuple[str, ...] = ()
     """Paths without which a start is skipped."""
+    joins_run: bool = False
+    """Whether ``needs`` is waived while the subject runs, which PID 1's invocation link shows."""
     needs_not: tuple[str, ...] = ()
     """Paths that cause a start to be skipped if all of them exist."""
     asks_at_start: str = ""
@@ -172,6 +174,7 @@ def of_synod(unit: UnitName) -> UnitFile | None:
                 after=(subject,),
                 before=(SHUTDOWN,),
                 needs=(GRANT + subject,),
+                joins_run=True,
                 asks_at_stop="release",
                 timeout_usec=60 * USEC_PER_SEC,
             )
