@@ -186,9 +186,8 @@ class StopCauses:
         if spec is None or since is None or not self._is_before_ours(request):
             return False
         mirror_stops = self._barriers.mirror_stops
-        bound = map(
-            bound_of, () if spec.is_floating else spec.binds_to
-        )  # a floating unit has no such target
+        # A floating unit has no bound targets.
+        bound = map(bound_of, () if spec.is_floating else spec.binds_to)
         if any(mirror_stops.begun(target) <= since and not view.observed(target).is_up for target in bound):
             return False
         targets = (*map(bound_of, spec.needed), *map(mirror_of, spec.needed))
