@@ -91,6 +91,7 @@ def test_a_parent_that_waits_for_its_disk_loses_no_command_of_a_child(seed: int)
     """After a boot, the parent forwards nothing until it has saved the term."""
     world = tiered(on("db", "x"), seed=seed)
     assert systemctl(world, "x", "start", "db").status == 0
+    world.run(SEC)  # db's grant is anchored, so that it still runs when it is stopped
     for voter in A, C:
         world.network.cut(X, voter)
     world["b"].power_cut()
