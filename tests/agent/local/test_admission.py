@@ -3,8 +3,10 @@
 
 import asyncio
 import json
+import os
 import resource
 import socket
+import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,10 +15,20 @@ import pytest
 
 from synod.agent.local.control_socket import LINE_BYTES_MAX, Client, ControlServer
 from synod.api.wire import encode_request
+from synod.lab import cgroup
 from tests.agent.local.test_control_socket import talk
 
 CLIENTS = 4096
 MIB = 1 << 20
+CALL_FROM_GROUP = """
+import os, pathlib, socket, sys
+members, path, request = sys.argv[1:]
+pathlib.Path(members).write_text(str(os.getpid()))
+with socket.socket(socket.AF_UNIX) as agent:
+    agent.connect(path)
+    agent.sendall(request.encode())
+    print(agent.makefile().readline())
+"""
 
 
 class Crowd:
@@ -115,6 +127,51 @@ async def test_unread_replies_are_limited(crowd: Crowd) -> None:
     idle[0].close()
     await crowd.settle()
     assert (await ask(crowd.path, "status"))["exit"] == 0
+
+
+async def test_a_client_has_a_minute_to_read_its_reply(crowd: Crowd) -> None:
+    loop = asyncio.get_running_loop()
+    slow, *_ = await crowd.add(crowd.path, encode_request("list-units", {}), 9)
+    loop.clock.advance(55)
+    assert (await ask(crowd.path, "status"))["exit"] == 7
+    assert (await read_all(slow)).endswith(b"\n")
+
+    (late,) = await crowd.add(crowd.path, encode_request("list-units", {}), 1)
+    assert (await ask(crowd.path, "status"))["exit"] == 7
+    loop.clock.advance(6)
+    await crowd.settle()
+    assert (await ask(crowd.path, "status"))["exit"] == 0
+    loop.clock.advance(55)
+    await crowd.settle()
+    assert not (await read_all(late)).endswith(b"\n")
+
+
+async def read_all(connection: socket.socket) -> bytes:
+    data = bytearray()
+    while chunk := await asyncio.get_running_loop().sock_recv(connection, MIB):
+        data += chunk
+    return bytes(data)
+
+
+@pytest.mark.root
+@pytest.mark.real_clock
+@pytest.mark.parametrize(
+    ("service", "status"),
+    [("synod-hooks.service", 0), ("synod-event@unit-started.service", 0), ("my-synod-report.service", 7)],
+)
+async def test_hooks_have_the_quota_of_the_units(crowd: Crowd, service: str, status: int) -> None:
+    """They call the same methods as an administrator, so only their control group tells them apart."""
+    await crowd.add(crowd.path, encode_request("list-units", {}), 9)
+    name = f"admission-{os.getpid()}"
+    try:
+        members = cgroup.make(f"{name}/{service}")[0]
+        child = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-Ic", CALL_FROM_GROUP, members, crowd.path, encode_request("status", {})),
+            stdout=asyncio.subprocess.PIPE,
+        )
+        assert json.loads((await child.communicate())[0])["exit"] == status
+    finally:
+        cgroup.destroy(name)
 
 
 async def test_unfinished_requests_are_limited(crowd: Crowd) -> None:
