@@ -686,6 +686,8 @@ class Consequences(TypedDict):
     """What the administrator must confirm."""
     files: NotRequired[dict[str, str]]
     """The files that a member's ``restore`` would install, in base64, by name."""
+    is_within_limits: NotRequired[bool]
+    """Whether the cluster that has written the backup was within the limits on its size."""
 
 
 @final

@@ -20,12 +20,13 @@ from synod.agent.member.runtime import RunningMember, as_error
 from synod.agent.recovery.backup import BACKUP_BYTES_MAX, Backup, decode_backup, encode_backup
 from synod.agent.recovery.generation import commit_generation
 from synod.api.dates import format_date
-from synod.api.replies import BackupFile, NewGeneration, RecoverReply, RestoreReply
+from synod.api.replies import BackupFile, Consequences, NewGeneration, RecoverReply, RestoreReply
 from synod.base.codec import MalformedError
 from synod.base.errors import NotQuorateError, RefusedError, TimedOutError
 from synod.base.ids import NodeName
 from synod.base.links import split_addresses
 from synod.config.schema import EMBEDDED, Settings
+from synod.config.verify import limits
 from synod.engine.protocol.requests import Commit
 from synod.host.watchdog import WatchdogFiles
 from synod.log.wal.inspect import newest_state
@@ -114,6 +115,16 @@ def fact_notes(state: ClusterState, survivor: NodeName | None) -> list[str]:
         for node, listed in known.items()
         if listed
     ]
+
+
+def preview(state: ClusterState, backup: ClusterState, heading: str) -> Consequences:
+    """Describe what the restore of a backup would change in a working cluster."""
+    changed = sorted(backup.files.contents.items() - state.files.contents.items())
+    return {
+        "lines": [heading, *differences(state, backup)],
+        "files": {file: b64encode(content).decode("ascii") for file, content in changed},
+        "is_within_limits": limits.excess(limits.graph_of_state(backup)) is None,
+    }
 
 
 class Recovery:
@@ -236,11 +247,7 @@ class Recovery:
             raise NotQuorateError("no quorum; if the majority is lost for good, first run: synodctl recover")
         await _commit(member, NoOp())
         if not is_confirmed:
-            changed = sorted(state.files.contents.items() - member.node.state.files.contents.items())
-            return {
-                "lines": [heading, *differences(member.node.state, state)],
-                "files": {file: b64encode(content).decode("ascii") for file, content in changed},
-            }
+            return preview(member.node.state, state, heading)
         commands = restoring(member.node.state, state)
         for done, command in enumerate(commands):
             if isinstance(command, RestoreDesired):

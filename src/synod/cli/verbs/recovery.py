@@ -65,7 +65,8 @@ def restore(session: Session, file: Path, yes: bool) -> None:
         _confirm(yes=yes)
         # Check after the prompt, because a unit may start before the user answers.
         if "files" in plan and (files := plan["files"]):
-            _check_files(session, {name: b64decode(text) for name, text in files.items()})
+            contents = {name: b64decode(text) for name, text in files.items()}
+            _check_files(session, contents, is_limited=plan.get("is_within_limits", False))
         params["confirmed"] = True
         data = session.change(methods.RESTORE, params).data
     if "generation" in data:
@@ -103,12 +104,18 @@ def _describe(session: Session, reply: RestoreReply) -> Consequences:
     return reply
 
 
-def _check_files(session: Session, contents: Mapping[str, bytes]) -> None:
-    """Raise RefusedError if the files of a backup would remove a running unit's gate, or ConfigError."""
+def _check_files(session: Session, contents: Mapping[str, bytes], *, is_limited: bool) -> None:
+    """Raise RefusedError if the files of a backup would remove a running unit's gate, or ConfigError.
+
+    The limits do not apply to the backup of a cluster that was above one, or it could never be restored.
+    """
     with checks.copies(contents) as directory:
         try:
             with checks.unit_files([directory / name for name in contents]) as units:
-                require_gates_kept(propose(session, contents, units))
+                found = propose(session, contents, units)
+                require_gates_kept(found)
+                if is_limited:
+                    found.require_within_limits()
         except ConfigError as error:
             raise ConfigError(str(error).replace(f"{directory}/", "the backup's ")) from None
 

@@ -12,6 +12,7 @@ from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
 from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
 from synod.model.unit_state import is_address
 
 Graph = Mapping[UnitName, Collection[UnitName]]
@@ -34,6 +35,11 @@ _NOTHING: Final = Size(0, 0, 0)
 def graph_of(specs: Iterable[UnitSpec | None]) -> Graph:
     """Return the graph of some annotations."""
     return {spec.unit: spec.named for spec in specs if spec is not None}
+
+
+def graph_of_state(state: ClusterState) -> Graph:
+    """Return the graph of the annotations that any node has."""
+    return graph_of(row.spec for row in state.rows.values() if row.reports)
 
 
 def graph_of_units(units: Iterable[LoadedUnit]) -> Graph:

@@ -14,14 +14,16 @@ import pytest
 from synod.base.errors import RefusedError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
+from synod.base.node_map import NodeMap
 from synod.cli.verbs.sites.push_message import Push, decode_push, encode_push
 from synod.cli.verbs.sites.push_tree import staged
 from synod.host.paths import Paths
 from synod.model.commands import Desired, MirrorTicket, RestoreDesired
 from synod.model.files.store import FileChange
-from synod.model.rows import NodeRow
+from synod.model.rows import NodeRow, Row
 from synod.model.sites.registry import Registry, Site
 from synod.model.snapshot import encode_state
+from synod.model.spec import UnitSpec
 from tests.cli.scripted_agent import Ran, Synodctl
 from tests.cli.verbs.sites.push_sites import OneNodeSite
 from tests.paths import SRC
@@ -95,6 +97,28 @@ def pair(root: Path, synodctl: Synodctl) -> Iterator[Pair]:
 
 def start(site: OneNodeSite, unit: str) -> None:
     site.commit(RestoreDesired(started=(UnitName(unit),), stopped=()))
+
+
+def wants(pattern: str, count: int) -> str:
+    return "".join(f"Wants={pattern.format(place)}.service\n" for place in range(count))
+
+
+def test_a_push_keeps_the_receiver_within_the_limits_of_a_cluster(pair: Pair) -> None:
+    """Another node of south has 19,990 dependencies, and each instance of its template adds one."""
+    pair.south.apply({"t@.service": f"{PLAIN}[X-Synod]\nWants=s0.service\n"})
+    state, other = pair.south.state, NodeName("south2")
+    state.nodes[other] = NodeRow(name=other, address="a", port=1, fingerprint="g")
+    for place, count in enumerate((*[999] * 20, 10)):
+        unit = UnitName(f"a{place}.service")
+        spec = UnitSpec(unit=unit, before=tuple(UnitName(f"x{one}.service") for one in range(count)))
+        state.rows[unit] = Row(unit=unit, spec=spec, reports=NodeMap({other: state.specs.add(spec)}))
+    for lines, count in (wants("s{}", 11), 20001), (wants("t@{}", 6), 20002):
+        pair.north.apply({"db.service": DB + lines})
+        assert f"{count} dependencies, but the limit of a cluster is 20000" in pair.refusal(pair.north)
+    pair.north.apply({"db.service": DB + wants("s{}", 10)})
+    pair.push(pair.north)
+    pair.north.apply({"db.service": None, "renamed.service": DB + wants("s{}", 10)})
+    assert "remove db.service" in "\n".join(pair.push(pair.north))
 
 
 def test_an_absent_node_prevents_the_first_annotation_of_a_package_unit(pair: Pair) -> None:

@@ -32,7 +32,7 @@ from synod.model.adoption import exceeded_limit
 from synod.model.snapshot import decode_state
 from synod.model.state import ClusterState
 from synod.planner.whatif.downtime import Span, Times, downtimes
-from synod.planner.whatif.rollout import Action, Outcome, roll_out
+from synod.planner.whatif.rollout import Action, Annotations, Outcome, roll_out
 
 COLUMNS: Final = ("UNIT", "ACTION", "FROM", "TO", "DOWN", "REASON")
 GRAIN_USEC: Final = 10 * USEC_PER_MSEC
@@ -81,14 +81,16 @@ class Proposal:
     @property
     def graph(self) -> limits.Graph:
         """The annotations that any node has, without the proposed files."""
-        return limits.graph_of(row.spec for row in self.state.rows.values() if row.reports)
+        return limits.graph_of_state(self.state)
+
+    @property
+    def annotations(self) -> Annotations:
+        """The annotations that the files would change or remove."""
+        return {one.unit: one.spec for one in self.edits if one.spec is not None or one.was_annotated}
 
     def require_within_limits(self) -> None:
         """Raise ConfigError if the files would make the cluster larger than it may be."""
-        before, removed = self.graph, {one.unit for one in self.edits if one.was_annotated}
-        kept = {unit: named for unit, named in before.items() if unit not in removed}
-        if found := limits.growth(before, {**kept, **limits.graph_of(one.spec for one in self.edits)}):
-            raise ConfigError(f"{replace(found, severity=Severity.ERROR)}; nothing was installed")
+        require_within_limits(self.state, self.annotations)
 
     @property
     def plan_id(self) -> str:
@@ -97,6 +99,14 @@ class Proposal:
         for path, data in sorted(self.files.items()):
             found.update(f"{path} {sha256(data).hexdigest()}\n".encode())
         return found.hexdigest()[:16]
+
+
+def require_within_limits(state: ClusterState, changed: Annotations) -> None:
+    """Raise ConfigError if these annotations would make the cluster larger than it may be."""
+    before = limits.graph_of_state(state)
+    kept = {unit: named for unit, named in before.items() if unit not in changed}
+    if found := limits.growth(before, {**kept, **limits.graph_of(changed.values())}):
+        raise ConfigError(f"{replace(found, severity=Severity.ERROR)}; nothing was installed")
 
 
 def propose(
@@ -148,8 +158,7 @@ def plan(session: Session, given: tuple[Path, ...]) -> int:
 def show(session: Session, found: Proposal, *, has_id: bool = True) -> list[Outcome]:
     """Print the plan for a proposal, and return its outcomes. This modifies ``found.state``."""
     plan_id = found.plan_id if found.files and has_id else None
-    annotations = {one.unit: one.spec for one in found.edits if one.spec is not None or one.was_annotated}
-    outcomes = roll_out(found.state, annotations, found.here, found.active)
+    outcomes = roll_out(found.state, found.annotations, found.here, found.active)
     interrupted = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
     downs = downtimes(found.state, outcomes, query_times(session, interrupted))
     _print(session, outcomes, downs, found.edits, plan_id)

@@ -12,10 +12,12 @@ from synod.base.errors import RefusedError
 from synod.base.ids import UnitName
 from synod.cli.verbs.files import checks
 from synod.cli.verbs.files.apply import require_present, require_stopped
-from synod.cli.verbs.files.plan import Proposal
+from synod.cli.verbs.files.plan import Proposal, require_within_limits
 from synod.cli.verbs.sites.push_message import Push, version
 from synod.cli.verbs.sites.push_tree import Tree, differences, is_private, modified, settings, staged
+from synod.config.edits import edits
 from synod.config.load import LoadedUnit
+from synod.config.settings import load_host
 from synod.config.verify.view import SAMPLE_INSTANCE
 from synod.host.paths import Paths
 from synod.host.unit_files import path_of, require_replaceable
@@ -24,6 +26,7 @@ from synod.model.files.names import SITE_VARIABLES
 from synod.model.files.store import Files
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
 from synod.planner.whatif.dry_run import say
 from synod.planner.whatif.rollout import Action, Annotations, roll_out
 
@@ -53,7 +56,7 @@ def review(push: Push, found: Proposal) -> Review:
         edited = {name: one for name, one in wanted.items() if before.content(name) != one}
         by_hand = modified(state, found.here, wanted)
         with staged(state, found.here, edited, named) as after:
-            warnings = _verify(after, files)
+            warnings = _verify(after, files, state, old)
             _require_unrelated_kept(push, found, before, after, edited)
             _require_tickets_kept(push, found, old, after)
             plain = [name for name, unit in before.units.items() if unit.files and unit.annotation is None]
@@ -91,11 +94,15 @@ def _spec(unit: LoadedUnit | None) -> UnitSpec | None:
     return None if unit is None or unit.annotation is None else unit.annotation.spec
 
 
-def _verify(after: Tree, files: Files) -> list[str]:
-    """Run the checks of ``synodctl apply``, and return their warnings."""
+def _verify(after: Tree, files: Files, state: ClusterState, old: Sequence[str]) -> list[str]:
+    """Run the checks of ``synodctl apply``, and return their warnings. ``old`` units may be removed."""
+    root = after.paths.root
+    known = {UnitName(name): _spec(after.units.get(name)) for name in old if not _is_sample(name)}
     with checks.unit_files([path_of(after.paths, name) for name in files], after.paths) as units:
+        pushed = {one.unit: one.spec for one in edits(root, units, state.rows, load_host(root)) if one.spec}
+        require_within_limits(state, known | pushed)
         warnings = [*checks.lint(units, after.paths), *checks.load(units, after.paths)]
-    return [line.replace(str(after.paths.root), "") for line in warnings]
+    return [line.replace(str(root), "") for line in warnings]
 
 
 def _require_unrelated_kept(push: Push, found: Proposal, before: Tree, after: Tree, edited: Files) -> None:
