@@ -46,6 +46,8 @@ class ServiceManager:
         self._jobs: dict[UnitName, Job] = {}
         self._bound: dict[UnitName, UnitName] = {}
         """Units that have to stop because a unit in their BindsTo= has stopped without a job."""
+        self._has_bindings = False
+        """Whether any unit has had BindsTo=. If not, no change of a unit needs a search of all others."""
         self.last_jobs: Final[dict[UnitName, Job]] = {}
         """The last job of each unit, even if it has ended."""
         self._is_settling = self._is_dead = False
@@ -325,6 +327,7 @@ class ServiceManager:
         """Reload the unit files."""
         for name, unit in self._units.items():
             unit.file = self._files.get(name) or unit.file
+            self._has_bindings |= bool(unit.file.binds_to)
         self._settle()
 
     # Transactions
@@ -380,7 +383,7 @@ class ServiceManager:
 
     def _stop_bound(self) -> bool:
         """Enqueue a stop of one unit whose BindsTo= dependency is down; return whether there was one."""
-        for name, unit in self._units.items():
+        for name, unit in self._units.items() if self._bound or self._has_bindings else ():
             ended = self._bound.get(name) if unit.active not in DOWN_STATES else None
             for other in unit.file.binds_to if unit.active == "active" and name not in self._jobs else ():
                 if self._unit(other).active in DOWN_STATES and other not in self._jobs:
@@ -580,6 +583,7 @@ class ServiceManager:
             behaviour = self._behaviours.setdefault(name, Behaviour())
             known = Unit(self._files.get(name) or UnitFile(unit=name), behaviour=behaviour)
             self._units[name] = known
+            self._has_bindings |= bool(known.file.binds_to)
         return known
 
     def _move(self, name: UnitName, active: str, sub: str) -> None:

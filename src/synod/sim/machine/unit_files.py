@@ -282,7 +282,9 @@ def _index(reverse: dict[UnitName, Reverse], file: UnitFile) -> None:
         (file.before, "after"),
     ):
         for name in names:
-            getattr(reverse.setdefault(name, Reverse()), kind).append(file.unit)
+            if name not in reverse:
+                reverse[name] = Reverse()
+            getattr(reverse[name], kind).append(file.unit)
 
 
 def gates_of(run: dict[str, int]) -> dict[UnitName, Epoch]:
@@ -301,10 +303,11 @@ def units_below(run: dict[str, int], folder: str) -> tuple[UnitName, ...]:
 
 def put_saved_state(run: dict[str, int], unit: UnitName, saved_state: SavedState | None) -> None:
     """Write or remove a saved state. A simulated file holds only a number, so the name has the text."""
-    for path in [path for path in run if path.startswith(f"{SAVED_STATE}{unit}/")]:
+    folder = f"{SAVED_STATE}{unit}/"
+    for path in [path for path in run if path.startswith(folder)]:
         del run[path]
     if saved_state is not None:
-        run[f"{SAVED_STATE}{unit}/{format_saved_state(saved_state)}"] = 0
+        run[folder + format_saved_state(saved_state)] = 0
 
 
 def saved_states_of(run: dict[str, int]) -> dict[UnitName, SavedState]:
