@@ -29,7 +29,7 @@ from synod.model.files.store import FileStore
 from synod.model.rows import Row
 from synod.model.saved_state import SavedPerNodeRun
 from synod.model.sites.table import SiteTable
-from synod.model.snapshot import decode_state, encode_state
+from synod.model.snapshot import copy_state, encode_state
 from synod.model.state import ClusterState
 from synod.model.tickets import Ticket
 from synod.model.unit_state import bound_of, hold_of, mirror_of
@@ -243,12 +243,8 @@ def _modelled_part(original: ClusterState) -> ClusterState:
         for name, one in original.tickets.items()
     }
     applications = Applications(inhibitors=original.applications.inhibitors)
-    state = decode_state(
-        encode_state(
-            replace(
-                original, files=FileStore(), sites=SiteTable(), tickets=tickets, applications=applications
-            )
-        )
+    state = copy_state(
+        replace(original, files=FileStore(), sites=SiteTable(), tickets=tickets, applications=applications)
     )
     for row in state.nodes.values() if original.sites.name else ():
         row.attributes.setdefault(SITE, original.sites.name)
