@@ -2,9 +2,12 @@
 """Starts synodctl, also as ``python -m synod``."""
 
 import gc
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from synod.scripts import run
+
+YOUNG_OBJECTS_MAX: Final = 50_000
+"""New objects between two searches for garbage. Plans and simulations make many objects, but few cycles."""
 
 
 def start() -> NoReturn:
@@ -13,6 +16,7 @@ def start() -> NoReturn:
     from synod.cli.main import main
 
     gc.freeze()
+    gc.set_threshold(YOUNG_OBJECTS_MAX)
     gc.enable()
     main()
 
