@@ -65,6 +65,7 @@ _NAMES: Final[dict[type, Callable[[UnitName], UnitName]]] = {
     SavedDeadline: deadline_of,
 }
 """The file name of each kind of record. That of a run is the unit's own name."""
+_BLANKS: Final[dict[type, SavedState]] = {kind: kind() for kind in _NAMES}
 RecordT = TypeVar("RecordT", bound=SavedState)
 
 
@@ -80,7 +81,7 @@ class SavedStates:
     def runs(self) -> dict[UnitName, SavedRun]:
         """The records of the annotated units themselves."""
         records = self._records.items()
-        return {unit: run for unit, run in records if isinstance(run, SavedExclusiveRun | SavedPerNodeRun)}
+        return {unit: run for unit, run in records if isinstance(run, SavedRun)}
 
     @property
     def waiting_gates(self) -> list[UnitName]:
@@ -102,7 +103,7 @@ class SavedStates:
     def run(self, unit: UnitName) -> SavedRun:
         """Return a unit's own record. Its kind (exclusive or per-node) is outdated if Instances= changed."""
         run = self._records.get(unit)
-        return run if isinstance(run, SavedExclusiveRun | SavedPerNodeRun) else _NO_PER_NODE_RUN
+        return run if isinstance(run, SavedRun) else _NO_PER_NODE_RUN
 
     def _get(self, unit: UnitName, blank: RecordT) -> RecordT:
         record = self._records.get(_NAMES[type(blank)](unit))
@@ -158,7 +159,7 @@ class SavedStates:
 
     def _slot(self, unit: UnitName, record: SavedState) -> tuple[UnitName, SavedState]:
         """Return the file name for a record, and the record that the file holds now."""
-        if isinstance(record, SavedExclusiveRun | SavedPerNodeRun):
+        if isinstance(record, SavedRun):
             return unit, self.run(unit)
         name = _NAMES[type(record)](unit)
-        return name, self._records.get(name) or type(record)()
+        return name, self._records.get(name) or _BLANKS[type(record)]

@@ -95,7 +95,7 @@ class LocalReservations:
         """Advance all units if a change may concern one. Return those with a new report or verdict."""
         view, state = self._view, self._view.state
         units = dict.fromkeys((*with_devices, *self._own))
-        units |= {one: None for one in changed if view.row(one).disks.get(view.me, Disk(unit=one)).held}
+        units |= {one: None for one in changed if (disk := view.row(one).disks.get(view.me)) and disk.held}
         is_due = state.level >= RESERVATION_LEVEL and view.are_units_read
         if not units or not is_due or not any(self._concerns(unit, units) for unit in changed):
             return []
