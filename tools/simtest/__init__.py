@@ -14,6 +14,7 @@
 - partitions: floating units, and the splits of the cluster that they must outlast.
 - placement: the checks of nodes for exclusive units, and ``synodctl rebalance``.
 - instances: a template instance, and the reports that let the cluster forget it.
+- shapes: chains, layers and fans of any size, as unit files. soak/growth.py counts the work for them.
 - core/: schedules of faults and their shrinking, histories and their linearizability, the command line.
 - log/: fuzz runs of the log alone.
 - sites/: fuzz runs of several clusters that share tickets.
