@@ -11,15 +11,16 @@ state after a newer state.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from typing import Final
 
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.host.systemd.bus import NotConnectedError, proves_absence
 from synod.host.systemd.cgroup import is_frozen
-from synod.host.systemd.unitstate import ListedUnit, UnitState, unit_path
+from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, unit_path
 from synod.model.unit_state import DOWN_STATES, Tally
 
 READERS: Final = 8
@@ -35,9 +36,22 @@ FREEZER_UNITS: Final = 100
 _logger = logging.getLogger(__name__)
 
 
+class _Need(Enum):
+    """What the next read of a unit has to do."""
+
+    FIRST = auto()
+    """Ask PID 1, though nothing has happened since add()."""
+    NOTHING = auto()
+    """Nothing has happened since add(), and the unit is not loaded; see note_unloaded()."""
+    READ = auto()
+
+
 @dataclass(slots=True)
 class _Watch:
     unit: UnitName
+    paths: list[str] = field(default_factory=list)
+    """The objects whose signals concern the unit."""
+    need: _Need = _Need.READ
     is_queued: bool = False
     was_up: bool = False
     has_job: bool = False
@@ -78,8 +92,18 @@ class Watches:
         """Watch a unit, loaded or not, and report its state soon. An alias is followed."""
         if unit not in self._watches:
             self._watches[unit] = watch = _Watch(unit)
-            self._units_by_path.setdefault(unit_path(unit), []).append(unit)
+            self._follow(watch, unit_path(unit))
             self._enqueue(watch)
+            watch.need = _Need.FIRST
+
+    def note_unloaded(self, units: Iterable[UnitName]) -> None:
+        """Omit the first read and report of units that the observer takes for inactive.
+
+        A list of the loaded units that was requested after add() must lack them, and none may be an alias.
+        """
+        for watch in filter(None, map(self._watches.get, units)):
+            if watch.need is _Need.FIRST:
+                watch.need = _Need.NOTHING
 
     async def fresh(self, unit: UnitName) -> UnitState | None:
         """Return the state of a watched unit, from a read that began after this call. A change is reported.
@@ -101,7 +125,7 @@ class Watches:
         watch = self._watches.pop(unit, None)
         if watch is not None:
             _answer(watch.askers, None)
-            for path in [path for path, units in self._units_by_path.items() if unit in units]:
+            for path in watch.paths:
                 self._units_by_path[path].remove(unit)
                 if not self._units_by_path[path]:
                     del self._units_by_path[path]
@@ -134,7 +158,7 @@ class Watches:
     def job_removed(self, unit: UnitName, result: str) -> None:
         """Note a job's result, because PID 1 unloads a finished unit and then no longer has the result."""
         for name in self._units_by_path.get(unit_path(unit), ()):
-            self._watches[name].has_job = False
+            self._watches[name].has_job, self._watches[name].need = False, _Need.READ
             self._watches[name].tally.job_removed(result)
 
     def was_skipped(self, unit: UnitName) -> None:
@@ -173,6 +197,7 @@ class Watches:
             watch.later = asyncio.get_running_loop().call_later(delay_sec, self._enqueue, watch)
 
     def _enqueue(self, watch: _Watch) -> None:
+        watch.need = _Need.READ
         if watch.later is not None:
             watch.later.cancel()
             watch.later = None
@@ -203,9 +228,10 @@ class Watches:
             watch = await self._queue.get()
             watch.is_queued, watch.is_read = False, True
             askers, watch.askers = watch.askers, []
+            need, watch.need = watch.need, _Need.READ
             failure: SynodError | None = None
             try:
-                await self._refresh(watch)
+                await (_assume_unloaded(watch) if need is _Need.NOTHING else self._refresh(watch))
             except SynodError as error:
                 failure = error
                 self._failed(watch, error)
@@ -249,15 +275,21 @@ class Watches:
         if _is_frozen(state):
             state = replace(state, is_frozen=True)
         if state.unit and state.unit != watch.unit:
-            self._follow(watch.unit, unit_path(state.unit))
+            self._follow(watch, unit_path(state.unit))
         if state != watch.last or not watch.is_told:
             watch.last, watch.is_told = state, True
             self._report(watch.unit, state)
 
-    def _follow(self, unit: UnitName, path: str) -> None:
-        units = self._units_by_path.setdefault(path, [])
-        if unit not in units:
-            units.append(unit)
+    def _follow(self, watch: _Watch, path: str) -> None:
+        if path not in watch.paths:
+            watch.paths.append(path)
+            self._units_by_path.setdefault(path, []).append(watch.unit)
+
+
+async def _assume_unloaded(watch: _Watch) -> None:
+    watch.tally.read("inactive")
+    watch.last = replace(brief_state(watch.unit), condition_result=watch.tally.has_run)
+    await asyncio.sleep(0)  # thousands of these may follow each other
 
 
 def _may_freeze(state: UnitState | None) -> bool:
