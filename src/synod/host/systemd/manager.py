@@ -10,7 +10,7 @@ forged signal. Source: org.freedesktop.systemd1(5).
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from signal import SIGKILL
@@ -385,6 +385,10 @@ class Manager:
         and the last cgroup, in which processes may be left.
         """
         self._watches.add(unit)
+
+    def note_unloaded(self, units: Iterable[UnitName]) -> None:
+        """Call Watches.note_unloaded() for the instances of Synod's own templates among some units."""
+        self._watches.note_unloaded(unit for unit in units if unit.startswith(_TEMPLATES))
 
     def poll(self) -> None:
         """Read every watched unit again, and report those that have changed."""
