@@ -58,9 +58,9 @@ class UnitMonitor:
         self.manager = Manager(bus, self)
         self.activation_filter = ActivationFilter(Activation(bus), self.manager, journal)
         self.jobs = JobRunner(self.manager, feed)
-        self._watched = WatchedUnits(self.manager, self.jobs, gate_files)
+        self.watched = WatchedUnits(self.manager, self.jobs, gate_files)
         self.annotations = Annotations(
-            self.manager, self.jobs, self._watched, generated, journal, feed, defaults
+            self.manager, self.jobs, self.watched, generated, journal, feed, defaults
         )
         self.shutdown_order = ShutdownOrder(self.manager)
         self._device_waits = DeviceWaits(self.manager)
@@ -119,7 +119,7 @@ class UnitMonitor:
 
     def on_unit_changed(self, unit: UnitName, state: UnitState) -> None:
         """Pass on the state change of a watched unit."""
-        if unit in self._watched or self.jobs.parts.owners(unit):
+        if unit in self.watched or self.jobs.parts.owners(unit):
             self.jobs.seen(state)
             self.annotations.health_checks.reconcile(unit)
 
@@ -133,11 +133,11 @@ class UnitMonitor:
 
     def on_job_removed(self, job: JobResult) -> None:
         """Report the end of a watched unit's job. The engine gets the results of its own from JobRunner."""
-        if job.result in ("canceled", "timeout") and job.unit in self._watched:
+        if job.result in ("canceled", "timeout") and job.unit in self.watched:
             self._feed(JobDropped(unit=job.unit, is_late=job.result == "timeout"))
-        if job.result == "done" and job.unit in self._watched:
+        if job.result == "done" and job.unit in self.watched:
             self.job_done(job.unit)
-        if job.unit not in self._watched:
+        if job.unit not in self.watched:
             self.shutdown_order.note_job(job.unit)
         if job.unit.startswith("synod-gate@"):
             self._device_waits.on_gate_ended()

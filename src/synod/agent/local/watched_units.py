@@ -3,6 +3,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from itertools import filterfalse
 from typing import Final, TypeVar
 
 from synod.agent.local.clock import from_monotonic
@@ -46,6 +47,8 @@ class WatchedUnits:
         """The units whose states may have changed without a signal."""
         self.tracked: tuple[UnitName, ...] = ()
         """The units that this node is responsible for. They are watched even without their annotations."""
+        self.is_observed: Callable[[UnitName], bool] = lambda _: True
+        """Whether the engine may have been told a state of a unit. It takes any other unit for inactive."""
 
     def __contains__(self, unit: UnitName) -> bool:
         """Whether a unit is watched."""
@@ -120,6 +123,7 @@ class WatchedUnits:
 
         # List them again, because a unit may have started before it was watched.
         listed = await self.list_loaded(unread)
+        self._manager.note_unloaded(filterfalse(self.is_observed, unread.difference(listed)))
         rows = [row for row in {**(listing or {}), **listed}.values() if row.sub_state == "exited"]
         due = [row for row in rows if is_changed(row.unit)]
         with_teardown = {
