@@ -70,6 +70,7 @@ from synod.loop.tasks import spawn
 from synod.loop.writes import Writes
 from synod.model.commands import NodeState, Origin
 from synod.model.rows import boot_of
+from synod.model.unit_state import LocalUnit
 from synod.net.join import Issuer, JoinService
 from synod.net.keys import load_identity
 
@@ -147,6 +148,7 @@ class RunningMember:
             log_closed=migration.closed,
         )
         self._host = Host[Event, Effect](node, executor.perform, Tick(), make_batch())
+        unit_monitor.watched.is_observed = lambda unit: node.view.observed(unit) != LocalUnit(unit=unit)
         self.observe(self._notice)
         self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)
         self._tasks: list[asyncio.Task[None]] = []
