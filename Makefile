@@ -179,6 +179,9 @@ rpm: host ## build the source RPM and the binary RPMs in build/rpm/, if a source
 	@tools/host-setup rpm python3-build python3-installer python3-wheel
 	@packaging/build-rpm $(BUILD)
 
+# Benchmarks take their peers from Debian unstable, and print the versions. RELEASE=trixie chooses another release.
+PEERS = $(if $(filter command,$(origin RELEASE)),--release $(RELEASE))
+
 bench-generator: venv ## measure the generator's run time by number of unit files
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.generator
 
@@ -186,30 +189,30 @@ bench-compaction: venv ## measure time per entry, memory, file sizes and start-u
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.compaction
 
 bench-planner: venv ## measure the leader's planner, and compare import cib with Pacemaker's crm_simulate (some minutes)
-	@tools/host-setup pacemaker-cli-utils
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner --output $(BUILD)/bench
+	@tools/host-setup mmdebstrap debian-archive-keyring
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner $(PEERS) --output $(BUILD)/bench
 
 CIBS := ../shared/peers/pacemaker-scheduler/xml
 .PHONY: bench-import
 bench-import: venv ## count what import cib translates of CIBS=, and compare the simulated units with crm_simulate (5 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import --release $(RELEASE) --output $(BUILD)/bench $(CIBS)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.cib_import $(PEERS) --output $(BUILD)/bench $(CIBS)
 
 # make bench-failover KEYS=move,crash measures only these two of move, unfenced, crash, fenced, promotion, pair and primary.
 # With CIBS=DIR it also reports the percentage of bench-import.
 KEYS :=
 bench-failover: venv deb ## measure failovers, promotions and planned moves, compared with Pacemaker and keepalived (21 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --keys "$(KEYS)" --output $(BUILD)/bench \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover $(PEERS) --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(filter command,$(origin CIBS)),--cibs $(CIBS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 bench-log: venv ## compare the built-in log with etcd: throughput, latency, and downtime after a leader crash (3 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log $(PEERS) --output $(BUILD)/bench
 
 # make bench-status KEYS=status,lease UNITS=100 measures only these two of status, scrape, lease, status_vs_pcs and
 # simulation, with fewer units.
 .PHONY: bench-status
 bench-status: venv deb ## measure status and a scrape with 1,000 units, status against pcs, and simulate (5 to 15 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.status --keys "$(KEYS)" --units $(UNITS) --output $(BUILD)/bench \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.status $(PEERS) --keys "$(KEYS)" --units $(UNITS) --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 .PHONY: bench-fence
@@ -219,16 +222,16 @@ bench-fence: venv ## measure the time that synod-fenced adds to a fence agent, a
 .PHONY: bench-groups
 bench-groups: venv deb ## compare process groups with corosync: throughput, latency, and a power loss (5 minutes)
 	@tools/host-setup libcpg-dev
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.groups --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.groups $(PEERS) --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
 
 .PHONY: bench-dlm
 bench-dlm: containers venv deb ## compare the recovery of GFS2 after a power loss with corosync and dlm_controld
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.dlm --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.dlm $(PEERS) --output $(BUILD)/bench $(if $(ROUNDS),--rounds $(ROUNDS))
 
 # make bench-sites KINDS=power,frozen ROUNDS=1 injects only these two of the faults in tools/bench/sites/trial.py.
 .PHONY: bench-sites
 bench-sites: venv deb ## compare tickets with booth: failover time and overlaps in 33 faults, and planned moves (20 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.sites --kinds "$(KINDS)" --output $(BUILD)/bench \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.sites $(PEERS) --kinds "$(KINDS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 bench-ordering: venv deb ## compare starts on three nodes with plain systemd, and guard their cost against the last release (5 minutes)
@@ -239,7 +242,7 @@ bench-ordering: venv deb ## compare starts on three nodes with plain systemd, an
 # addresses.
 .PHONY: bench-footprint
 bench-footprint: venv deb ## measure the memory of a node, and the cost of a reload, an attribute and a takeover (20 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.footprint --keys "$(KEYS)" --output $(BUILD)/bench \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.footprint $(PEERS) --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 # make bench-scale NODES=12 KEYS=idle,busy boots fewer nodes, and measures only these two of idle, detection, busy and
@@ -247,7 +250,7 @@ bench-footprint: venv deb ## measure the memory of a node, and the cost of a rel
 NODES := 48
 .PHONY: bench-scale
 bench-scale: venv deb ## measure the cost per node and failure detection on 48 nodes, against a full mesh and serf
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.scale --nodes $(NODES) --keys "$(KEYS)" --output $(BUILD)/bench \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.scale $(PEERS) --nodes $(NODES) --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 conformance: venv deb ## check that each dependency behaves on three nodes as on one, except as documented (15 minutes)

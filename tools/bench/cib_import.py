@@ -20,8 +20,8 @@ actions and fencing succeed, that two nodes keep the quorum, and that agents rep
 - ``spurious``: those that only the import has reported.
 - ``refused``: the CIBs that are left out because crm_simulate rejects them.
 
-The import follows Pacemaker 3.0, which Debian 13 has. With RELEASE=bookworm, the changes of the scheduler
-since 2.1.5 count as silent or spurious.
+The import follows Pacemaker 3.0. With RELEASE=bookworm, the changes of the scheduler since 2.1.5 count as
+silent or spurious.
 """
 
 import argparse
@@ -34,7 +34,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import command
+from harness import command, peers
 from harness.crm_simulate import Cib, CrmSimulate, RefusedError, Subject
 from harness.results import last_line, table
 from synod.base.errors import SynodError, UsageError
@@ -254,7 +254,7 @@ def main() -> int:
     """Run the measurement."""
     parser = command.make_parser("bench-import", "How much of a CIB is imported, and how well.", "bench")
     parser.add_argument("cibs", type=Path, help="a directory of CIBs")
-    parser.add_argument("--release", default="trixie", help="of Debian, for crm_simulate (default: trixie)")
+    peers.add_option(parser)
     return command.run(parser, measure)
 
 

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from harness import command, packages
+from harness import command, packages, peers
 from harness.cluster import NODES, Cluster, boot, clock, join_all
 from harness.results import OURS, Comparison, Measure, last_line
 from synod.base.errors import SynodError
@@ -52,7 +52,7 @@ class Figures(Comparison):
 
 def main() -> int:
     """Run the benchmark."""
-    parser = command.make_parser("bench-dlm", "How fast GFS2 recovers.", "bench", release="trixie")
+    parser = command.make_parser("bench-dlm", "How fast GFS2 recovers.", "bench", release=peers.RELEASE)
     parser.add_argument("--rounds", type=command.positive, default=3, help="power losses (default: 3)")
     return command.run(parser, _measure)
 
@@ -65,6 +65,7 @@ def _measure(options: argparse.Namespace) -> int:
         "packages": packages.GFS2,
         "setup": packages.only_daemons(),
     }
+    peers.announce(options.release, packages.GFS2, PEER, "dlm-controld")
     with boot(f"dlm{os.getpid()}", kernel=True, **image) as cluster:
         cluster.wait_sec = _WAIT_SEC
         cluster.pretend_physical()

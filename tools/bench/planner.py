@@ -26,7 +26,8 @@ from multiprocessing import get_context
 from pathlib import Path
 from xml.etree import ElementTree
 
-from harness import command
+from harness import command, peers
+from harness.crm_simulate import CrmSimulate
 from harness.results import last_line, table
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.node_map import NodeMap
@@ -171,10 +172,10 @@ def run(*argv: str | Path) -> tuple[float, float, str]:
         return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024, output.read()
 
 
-def theirs(path: Path) -> tuple[float, float, dict[str, str] | None]:
+def theirs(peer: CrmSimulate, path: Path) -> tuple[float, float, dict[str, str] | None]:
     """Return the same of crm_simulate; no placement when it was given up."""
     limit = ("prlimit", f"--cpu={LIMIT_SECONDS}")
-    seconds, peak, text = run(*limit, "crm_simulate", "-R", "-x", path, "--output-as=xml")
+    seconds, peak, text = run(*limit, *peer.command, "-R", "-x", path, "--output-as=xml")
     if not text.rstrip().endswith("</pacemaker-result>"):
         return seconds, peak, None
     root = ElementTree.fromstring(text)
@@ -191,13 +192,13 @@ def theirs(path: Path) -> tuple[float, float, dict[str, str] | None]:
     )
 
 
-def compare(size: tuple[int, int], state: str, directory: Path) -> dict[str, float]:
+def compare(size: tuple[int, int], state: str, peer: CrmSimulate) -> dict[str, float]:
     """Plan one cluster with both."""
-    path = directory / "cib.xml"
+    path = peer.directory / "cib.xml"
     path.write_text(document(*size, state))
     with ProcessPoolExecutor(max_workers=1, mp_context=get_context("spawn")) as other:
         our_seconds, our_peak, our_starts = other.submit(ours, size, state).result()
-    their_seconds, their_peak, their_starts = theirs(path)
+    their_seconds, their_peak, their_starts = theirs(peer, path)
     moved = set(our_starts.items()) ^ set((their_starts or {}).items())
     row = {
         "ours_s": our_seconds,
@@ -209,7 +210,7 @@ def compare(size: tuple[int, int], state: str, directory: Path) -> dict[str, flo
     }
     if size[1] <= READ_MAX:
         argv = (sys.executable, "-m", "synod", "import", "cib", path, "--plan", "--json=short")
-        row["crm_reads_s"] = run("crm_simulate", "-x", path)[0]
+        row["crm_reads_s"] = run(*peer.command, "-x", path)[0]
         row["command_s"], row["command_mib"], _ = run(*argv)
     return row
 
@@ -287,11 +288,12 @@ def measure(options: argparse.Namespace) -> int:
     figures, ratios, rows = {}, {}, []
     print("The front end of 'synodctl import cib', which no leader runs, against crm_simulate:")
     with tempfile.TemporaryDirectory(prefix="synod-bench-", dir="/var/tmp") as directory:
+        peer = CrmSimulate.of_release(options.release, Path(directory))
         for size in [size for size in SIZES if size[1] <= options.resources]:
             for state in STATES:
                 name = f"{state}_{size[0]}x{size[1]}"
                 print(f"{name} ...", flush=True)
-                row = compare(size, state, Path(directory))
+                row = compare(size, state, peer)
                 rows.append((name, *map(row.get, COLUMNS)))
                 ratios[name] = round(row.pop("ratio"), 1)
                 figures |= {f"{name}_{key}": round(value, 3) for key, value in row.items()}
@@ -305,6 +307,7 @@ def main() -> int:
     """Run the benchmark."""
     parser = command.make_parser("bench-planner", "What a plan costs.", "bench")
     parser.add_argument("--resources", type=int, default=SIZES[-1][1], help="leave out larger clusters")
+    peers.add_option(parser)
     return command.run(parser, measure)
 
 

@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
+from harness import peers
 from harness.packages import PACEMAKER_AND_POSTGRESQL
 from synod.base.errors import SynodError
-from synod.lab import rootfs
 
 TRANSITIONS_MAX: Final = 4
 TIMEOUT_SEC: Final = 300
@@ -126,7 +126,15 @@ class CrmSimulate:
     @classmethod
     def of_release(cls, release: str, directory: Path) -> "CrmSimulate":
         """Use the image of the lab's nodes, and build it if needed. No node boots, and no daemon starts."""
-        return cls(Path(rootfs.prepare(release, PACEMAKER_AND_POSTGRESQL, None)[-1]), directory)
+        return cls(peers.announce(release, PACEMAKER_AND_POSTGRESQL, "pacemaker"), directory)
+
+    @property
+    def command(self) -> tuple[str | Path, ...]:
+        """The command line that runs the program on this machine, with the libraries of the image."""
+        (loader,) = self.image.glob("usr/lib/*-linux-*/ld-linux*.so.*")
+        schemas = self.image / "usr/share/pacemaker"
+        environment = ("env", "-i", f"CIB_shadow_dir={self.directory}", f"PCMK_schema_directory={schemas}")
+        return *environment, loader, "--library-path", loader.parent, self.image / "usr/sbin/crm_simulate"
 
     def read(self, path: Path) -> Cib:
         """Read a CIB, converted by Pacemaker to its newest schema unless it is of a later release."""
@@ -158,15 +166,9 @@ class CrmSimulate:
         """Return the CIB after the transition, and the report."""
         given, saved = self.directory / "input.xml", self.directory / "output.xml"
         ElementTree.ElementTree(cib.root).write(given)
-        (loader,) = self.image.glob("usr/lib/*-linux-*/ld-linux*.so.*")
-        environment = {
-            "CIB_shadow_dir": str(self.directory),
-            "PCMK_schema_directory": str(self.image / "usr/share/pacemaker"),
-        }
-        program = (loader, "--library-path", loader.parent, self.image / "usr/sbin/crm_simulate")
         save = "--save-output" if options else "--save-input"
-        argv = (*program, "--xml-file", given, save, saved, "--output-as=xml", *options)
-        done = subprocess.run(argv, env=environment, capture_output=True, timeout=TIMEOUT_SEC, check=False)
+        argv = (*self.command, "--xml-file", given, save, saved, "--output-as=xml", *options)
+        done = subprocess.run(argv, capture_output=True, timeout=TIMEOUT_SEC, check=False)
         if done.returncode:
             raise RefusedError(f"crm_simulate exits with {done.returncode}")
         return Cib(ElementTree.parse(saved).getroot()), ElementTree.fromstring(done.stdout)

@@ -21,7 +21,7 @@ MONITOR = "synod-monitor.service"
 CLONE = "[X-Synod]\nInstances=all\n[X-OCF]\nPromotable=yes\nNotify=yes\nMonitorIntervalSec=2\n"
 FILES = {
     f"{BASE}.d/r.conf": CLONE + "Agent=ocf:heartbeat:Recorded\nParameter=state=/run/state\n",
-    f"{DB}.d/r.conf": pgsqlms.DROP_IN + "MonitorIntervalSec=2\n",
+    f"{DB}.d/r.conf": pgsqlms.drop_in("17") + "MonitorIntervalSec=2\n",
 }
 RECORDED = """#!/bin/sh
 name=$OCF_RESKEY_CRM_meta_notify_type-$OCF_RESKEY_CRM_meta_notify_operation
@@ -205,7 +205,7 @@ def test_pgsqlms(nodes: Cluster) -> None:
     wait_for_standby("node1")
     assert (sql("node1", "TABLE t"), sql("node1", "INSERT INTO t VALUES (8)")) == ("7", "")
     before = nodes.invocation("node2", DB_ROLE)
-    shell(nodes, "node2", f"kill -9 $(head -1 {pgsqlms.PARAMETERS['datadir']}/postmaster.pid)")
+    shell(nodes, "node2", f"kill -9 $(head -1 {pgsqlms.parameters('17')['datadir']}/postmaster.pid)")
     nodes.wait(lambda: nodes.invocation("node2", DB_ROLE) != before and nodes.active(DB_ROLE), "a recovery")
     assert sql("node2", "UPDATE t SET n = 9") == "UPDATE 1", "the crashed primary is promoted again"
     assert "This is a master recovery" in nodes.journal("node2", "-u", DB)

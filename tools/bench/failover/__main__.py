@@ -40,9 +40,9 @@ from bench.failover.figures import (
 )
 from bench.failover.ours import ADDRESS_UNIT, GROUP, PLAIN_APP, PLAIN_UNIT, Ours, OursFast
 from bench.failover.pacemaker import Pacemaker
-from bench.failover.promotion import RELEASE, Database, OurDatabase, PacemakerDatabase
+from bench.failover.promotion import Database, OurDatabase, PacemakerDatabase
 from bench.failover.system import GROUP_ADDRESS, GROUP_UNITS, TIMER_SEC, UNITS, System
-from harness import chart, command, jobs, keepalived
+from harness import chart, command, jobs, keepalived, peers
 from harness.cluster import boot
 from harness.pacemaker import MONITOR_SEC
 from harness.packages import PACEMAKER, PACEMAKER_AND_POSTGRESQL
@@ -50,7 +50,6 @@ from harness.results import Measure
 from harness.witness import journal
 from harness.witness.copies import Overlap, overlaps
 from synod.base.errors import SynodError
-from synod.lab import rootfs
 
 _KEYS: Final = (MOVE, UNFENCED, CRASH, FENCED, PROMOTION, PAIR, PRIMARY)
 _REASON_CHARACTERS_MAX: Final = 160
@@ -60,7 +59,7 @@ unit is active when PID 1 of its node says so. The client asks for the address e
 synod has its default settings, and synod_fast has LeaseSec=5s. The killed service has a dependent, also
 under plain systemd, and both are killed at the same phases of systemd's timers.
 The clock of a move starts before the administrator's command is executed.
-A promotion uses pgsqlms and the fence device, on Debian 13. Its client tries the address every 20 ms.
+A promotion uses pgsqlms and the fence device. Its client tries the address every 20 ms.
 A pair has two machines and one address, with AllowOverlap=yes or under keepalived. The power losses are
 spread over the second between two of keepalived's advertisements.
 A primary is the one of three nodes that has a file. The promotions are spread over the interval of the check
@@ -184,7 +183,9 @@ class Bench:
 
 def main() -> int:
     """Run the benchmark."""
-    parser = command.make_parser("bench-failover", "How long failover takes.", "bench", release="bookworm")
+    parser = command.make_parser(
+        "bench-failover", "How long failover takes.", "bench", release=peers.RELEASE
+    )
     parser.add_argument("--rounds", type=command.positive, default=5, help="runs of each kind (default: 5)")
     names = ",".join(key.name for key in _KEYS)
     parser.add_argument("--keys", default="", help=f"what to measure (default: {names})")
@@ -248,10 +249,13 @@ def _measure_promotions(bench: Bench, options: argparse.Namespace) -> None:
             text = system.cluster.read_journal(node, journal.text_command)
             (options.output / f"promotion-{system.name}-{node}.log").write_text(text, encoding="utf-8")
 
+    peers.announce(
+        options.release, PACEMAKER_AND_POSTGRESQL, "pacemaker", "resource-agents-paf", "postgresql"
+    )
     with ExitStack() as stack:
         bench.systems = []
         for kind, deb in ((OurDatabase, options.deb), (PacemakerDatabase, None)):
-            lab = boot(kind.lab_name, release=RELEASE, packages=PACEMAKER_AND_POSTGRESQL, deb=deb)
+            lab = boot(kind.lab_name, release=options.release, packages=PACEMAKER_AND_POSTGRESQL, deb=deb)
             bench.systems.append(kind(stack.enter_context(lab)))
             stack.callback(save_journals, bench.systems[-1])
         bench.in_turn(lambda system, _: system.set_up(), rounds=1)
@@ -260,6 +264,7 @@ def _measure_promotions(bench: Bench, options: argparse.Namespace) -> None:
 
 def _measure_pairs(bench: Bench, options: argparse.Namespace) -> None:
     """Boot two machines for Synod and two for keepalived, and let each pair lose its holder, in turn."""
+    peers.announce(options.release, keepalived.PACKAGES, "keepalived")
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
         ours = boot(pair.OurPair.lab_name, 2, release=options.release, deb=options.deb)
@@ -280,6 +285,7 @@ def _measure_pairs(bench: Bench, options: argparse.Namespace) -> None:
 
 def _measure_primaries(bench: Bench, options: argparse.Namespace) -> None:
     """Boot three machines for Synod and three for keepalived, and change the primary of each, in turn."""
+    peers.announce(options.release, keepalived.PACKAGES, "keepalived")
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
         ours = boot(primary.OurFollower.lab_name, release=options.release, deb=options.deb)
@@ -337,7 +343,7 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
 def _absence_of_pacemaker(release: str) -> str:
     """Return why Pacemaker cannot be measured, nothing if it can; the first time it takes half a minute."""
     try:
-        rootfs.prepare(release, PACEMAKER, None)
+        peers.announce(release, PACEMAKER, "pacemaker", "corosync")
     except SynodError as error:
         reason = textwrap.shorten(str(error), _REASON_CHARACTERS_MAX, placeholder=" ...")
         return f"no nodes with {', '.join(PACEMAKER)}: {reason}"

@@ -22,20 +22,14 @@ from harness.pacemaker import MONITOR_SEC, primitive
 from harness.pgsqlms import PEER, PRIMARY_SCORE, STANDBY_SCORE, query
 from synod.base.errors import SynodError
 
-RELEASE: Final = "trixie"
-"""The release with the PostgreSQL version of harness.pgsqlms."""
-
 _CLIENT: Final = (sys.executable, "-I", str(Path(__file__).with_name("first_write.py")), ADDRESS)
 _COUNT: Final = "SELECT count(*) FROM writes"
 _POLL_SEC: Final = 0.5
 _SERVER: Final = "synod-ocf@db.service"
 _ROLE: Final = "synod-ocf-promoted@db.service"
 _SCORE: Final = "master-db"
-# Pacemaker monitors a promoted instance only with an operation of its own, whose interval must differ.
-_PRIMITIVE: Final = primitive("db", "pgsqlms", **pgsqlms.PARAMETERS).replace(
-    "<operations>",
-    f'<operations><op id="db-promoted" name="monitor" role="Promoted" interval="{MONITOR_SEC - 1}s"/>',
-)
+_PROMOTED: Final = f'<op id="db-promoted" name="monitor" role="Promoted" interval="{MONITOR_SEC - 1}s"/>'
+"""Pacemaker monitors a promoted instance only with an operation of its own, whose interval must differ."""
 _RESOURCES: Final = f"""<resources>
 <clone id="pair">
     <meta_attributes id="pair-options">
@@ -43,7 +37,7 @@ _RESOURCES: Final = f"""<resources>
         <nvpair id="pair-notify" name="notify" value="true"/>
         <nvpair id="pair-max" name="clone-max" value="{len(PEER)}"/>
     </meta_attributes>
-    {_PRIMITIVE}
+    {{server}}
 </clone>
 {primitive("address", "IPaddr2", ip=ADDRESS, cidr_netmask=str(PREFIX_LENGTH))}
 </resources>"""
@@ -126,7 +120,7 @@ class OurDatabase(Database, Ours):
         for node in NODES:
             self.cluster.systemctl(node, "kill", "--signal=KILL", *Pacemaker.daemons)
         join_all(self.cluster, is_fast=False)
-        drop_ins = {_SERVER: pgsqlms.DROP_IN, ADDRESS_UNIT: follows(_ROLE)}
+        drop_ins = {_SERVER: pgsqlms.drop_in(pgsqlms.version_on(self.cluster)), ADDRESS_UNIT: follows(_ROLE)}
         self.cluster.write_units({f"{unit}.d/bench.conf": text for unit, text in drop_ins.items()})
         self.cluster.wait_reported(drop_ins)
         self.cluster.ok(NODES[0], "synodctl", "start", "--wait", ADDRESS_UNIT)
@@ -153,7 +147,9 @@ class PacemakerDatabase(Database, Pacemaker):
         self.form()
         cibadmin = (NODES[0], "cibadmin", "--scope=configuration")
         text = self.cluster.ok(*cibadmin, "--query")
-        text = text.replace("<resources/>", _RESOURCES).replace("<constraints/>", _CONSTRAINTS)
+        server = primitive("db", "pgsqlms", **pgsqlms.parameters(pgsqlms.version_on(self.cluster)))
+        resources = _RESOURCES.format(server=server.replace("<operations>", f"<operations>{_PROMOTED}"))
+        text = text.replace("<resources/>", resources).replace("<constraints/>", _CONSTRAINTS)
         self.cluster.ok(*cibadmin, "--replace", "--xml-pipe", stdin=text)
 
     def score(self, node: str) -> str:

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from bench.footprint import addresses, agent, memory, reload, steps
 from bench.footprint.figures import Figures
-from harness import command
+from harness import command, peers
 
 
 class Key(NamedTuple):
@@ -37,7 +37,7 @@ _KEYS: Final = (
 
 def main() -> int:
     """Run the benchmark."""
-    parser = command.make_parser("bench-footprint", "What a node costs.", "bench", release="bookworm")
+    parser = command.make_parser("bench-footprint", "What a node costs.", "bench", release=peers.RELEASE)
     parser.add_argument("--rounds", type=command.positive, default=5, help="runs of each (default: 5)")
     names = ",".join(key.name for key in _KEYS)
     parser.add_argument("--keys", default="", help=f"what to measure (default: {names})")

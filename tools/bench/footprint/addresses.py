@@ -11,7 +11,7 @@ from typing import Final
 
 from bench.footprint.figures import ADDRESSES, KEEPALIVED, Figures
 from bench.footprint.units import start_all
-from harness import keepalived, usage
+from harness import keepalived, peers, usage
 from harness.cluster import NODES, Cluster, boot, join_all
 from harness.results import OURS
 from synod.lab import fence
@@ -36,6 +36,7 @@ def has_all(cluster: Cluster, node: str) -> bool:
 
 def measure(figures: Figures, release: str, deb: Path, rounds: int) -> None:
     """Cut the power of the holder under each system, in turn."""
+    peers.announce(release, keepalived.PACKAGES, "keepalived")
     with (
         boot("bfa", release=release, deb=deb) as ours,
         boot("bfk", len(_HOLDERS), release=release, packages=keepalived.PACKAGES) as theirs,

@@ -16,7 +16,7 @@ from typing import Final
 from bench.footprint import addresses
 from bench.footprint.figures import EMPTY_PSS, LOADED_CPU, LOADED_PSS, PACEMAKER, Figures
 from bench.footprint.units import ONESHOT, start_all
-from harness import pacemaker, packages, usage
+from harness import pacemaker, packages, peers, usage
 from harness.cluster import NODES, Cluster, boot, join_all
 from harness.results import OURS
 from synod.base.errors import SynodError
@@ -52,6 +52,7 @@ def measure(figures: Figures, release: str, deb: Path, _rounds: int) -> None:
         join_all(cluster, is_fast=False)
         _measure_system(figures, OURS, cluster, _load_synod)
         _require_supervision(cluster)
+    peers.announce(release, packages.PACEMAKER, "pacemaker", "corosync")
     with boot("bfm", release=release, packages=packages.PACEMAKER) as cluster:
         cluster.everywhere("systemctl", "disable", "--now", "logd.service")
         pacemaker.start_pacemaker(cluster)

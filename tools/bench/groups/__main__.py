@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from bench.groups.systems import PEER, Corosync, Ours, System
-from harness import chart, command
+from harness import chart, command, peers
 from harness.cluster import NODES, boot
 from harness.results import OURS, Comparison, Measure, last_line
 
@@ -46,7 +46,9 @@ class Figures(Comparison):
 
 def main() -> int:
     """Run the benchmark."""
-    parser = command.make_parser("bench-groups", "How fast process groups are.", "bench", release="bookworm")
+    parser = command.make_parser(
+        "bench-groups", "How fast process groups are.", "bench", release=peers.RELEASE
+    )
     parser.add_argument("--rounds", type=command.positive, default=3, help="runs of each kind (default: 3)")
     parser.add_argument("--seconds", type=command.positive, default=3, help="length of a run (default: 3)")
     return command.run(parser, _measure)
@@ -54,6 +56,7 @@ def main() -> int:
 
 def _measure(options: argparse.Namespace) -> int:
     figures = Figures()
+    peers.announce(options.release, (PEER,), PEER)
     with (
         boot("bgo", release=options.release, deb=options.deb) as ours,
         boot("bgc", release=options.release, packages=(PEER,)) as theirs,

@@ -21,7 +21,7 @@ from bench.log.hosts import make_hosts
 from bench.log.ours import Ours
 from bench.log.system import System
 from bench.log.workload import ENTRY_BYTES
-from harness import chart, command
+from harness import chart, command, peers
 from harness.results import Measure
 from synod.base.errors import SynodError
 
@@ -37,16 +37,17 @@ def main() -> int:
     parser = command.make_parser("bench-log", "How fast the ordered log is.", "bench")
     parser.add_argument("--rounds", type=command.positive, default=3, help="runs of each kind (default: 3)")
     parser.add_argument("--seconds", type=float, default=3.0, help="length of a run (default: 3)")
-    return command.run(parser, lambda options: _measure(options.rounds, options.seconds, options.output))
+    peers.add_option(parser)
+    return command.run(parser, lambda got: _measure(got.rounds, got.seconds, got.release, got.output))
 
 
-def _measure(rounds: int, seconds: float, output: Path) -> int:
+def _measure(rounds: int, seconds: float, release: str, output: Path) -> int:
     begin, absence = time.monotonic(), ""
     figures = Figures()
     with ExitStack() as stack:
         systems: list[System] = [Ours(stack.enter_context(make_hosts("blo")))]
         try:
-            server = etcd.program(output / "etcd")
+            server = etcd.program(release)
             systems.append(etcd.Etcd(stack.enter_context(make_hosts("ble")), server))
         except SynodError as error:
             absence = str(error)

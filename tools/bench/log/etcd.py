@@ -10,31 +10,19 @@ from bench.log import etcd_proposer
 from bench.log.figures import PEER
 from bench.log.hosts import Hosts
 from bench.log.system import System
+from harness import peers
 from harness.cluster import NODES
-from synod.lab import process
 
 PACKAGE: Final = "etcd-server"
 _PEER_PORT: Final = 2380
-_DOWNLOAD_SEC: Final = 120.0
-# Unpacked and not installed: the package would start a server of its own on this machine.
-_DOWNLOAD: Final = """set -e
-cd "$1"
-apt-get download "$2" || { apt-get update; apt-get download "$2"; }
-dpkg-deb --extract "$2"_*.deb .
-"""
 
 
-def program(directory: Path) -> Path:
-    """Return etcd's program, unpacked below ``directory``; raise SynodError when it cannot be had."""
-    path = directory / "usr/bin/etcd"
-    if not path.exists():
-        directory.mkdir(parents=True, exist_ok=True)
-        process.run(
-            ("sh", "-c", _DOWNLOAD, "sh", str(directory), PACKAGE),
-            timeout=_DOWNLOAD_SEC,
-            what=f"download {PACKAGE}",
-        )
-    return path
+def program(release: str) -> Path:
+    """Return etcd's program in an image of a Debian release. It needs only this machine's C library.
+
+    Raises SynodError if the image cannot be built.
+    """
+    return peers.announce(release, (PACKAGE,), PACKAGE) / "usr/bin/etcd"
 
 
 class Etcd(System):

@@ -32,9 +32,9 @@ from pathlib import Path
 from typing import Final
 
 from bench.scale import idle, trials
-from bench.scale.figures import DETECTION, DETECTION_HOLDER, OLD, SMALL, Figures, Kind
+from bench.scale.figures import DETECTION, DETECTION_HOLDER, OLD, SERF, SMALL, Figures, Kind
 from bench.scale.testbed import Testbed
-from harness import builds, chart, command
+from harness import builds, chart, command, peers
 from harness.cluster import boot
 from harness.results import OURS
 from synod.base.errors import SynodError, UsageError
@@ -64,7 +64,9 @@ If this machine cannot run {OLD} at the full size, the ratios use its largest si
 
 def main() -> int:
     """Run the benchmark."""
-    parser = command.make_parser("bench-scale", "What a large cluster costs.", "bench", release="bookworm")
+    parser = command.make_parser(
+        "bench-scale", "What a large cluster costs.", "bench", release=peers.RELEASE
+    )
     parser.add_argument("--nodes", type=command.positive, default=48, help="nodes to boot (default: 48)")
     parser.add_argument("--keys", default="", help=f"what to measure (default: {_DEFAULT_KEYS})")
     parser.add_argument(
@@ -123,7 +125,7 @@ def _part(name: str, errors: list[SynodError]) -> Iterator[None]:
 def _boot(options: argparse.Namespace, system: str) -> Iterator[Testbed]:
     """Boot the nodes with one of the two builds. Their names, addresses and base image are the same."""
     deb = options.deb if system == OURS else builds.package_of(system, options.output)
-    with boot("bsc", options.nodes, release=options.release, deb=deb, packages=("serf",)) as cluster:
+    with boot("bsc", options.nodes, release=options.release, deb=deb, packages=(SERF,)) as cluster:
         yield Testbed(cluster, has_tiers=system == OURS)
 
 
@@ -148,6 +150,7 @@ def _measure_costs(testbed: Testbed, figures: Figures, system: str, seconds: int
 
 def _inject_faults(testbed: Testbed, figures: Figures, keys: list[Key], options: argparse.Namespace) -> None:
     testbed.grow(options.nodes)
+    peers.announce(options.release, (SERF,), SERF)
     testbed.start_serf()
     if Key.detection in keys:
         children = testbed.nodes(Kind.CHILD)

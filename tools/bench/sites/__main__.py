@@ -14,7 +14,7 @@ from typing import Final
 
 from bench.sites import trial
 from bench.sites.booth import PACKAGES, PEER, Booth
-from harness import chart, command, jobs
+from harness import chart, command, jobs, peers
 from harness.results import OURS, Comparison, Measure, last_line, table
 from harness.sites.ours import Ours
 from harness.sites.testbed import EXPIRY_SEC, OTHER, ROUND_TRIP_SEC, STOP_SEC, TICKET
@@ -45,7 +45,9 @@ class Figures(Comparison):
 
 def main() -> int:
     """Run the benchmark."""
-    parser = command.make_parser("bench-sites", "How tickets survive faults.", "bench", release="trixie")
+    parser = command.make_parser(
+        "bench-sites", "How tickets survive faults.", "bench", release=peers.RELEASE
+    )
     parser.add_argument("--rounds", type=command.positive, default=3, help="runs of each kind (default: 3)")
     parser.add_argument("--kinds", default="", help="comma-separated kinds of faults (default: all)")
     return command.run(parser, _measure)
@@ -54,6 +56,7 @@ def main() -> int:
 def _measure(options: argparse.Namespace) -> int:
     kinds = command.select(trial.KINDS, options.kinds, "kind of fault") * options.rounds
     figures, results = Figures(), {OURS: [], PEER: []}
+    peers.announce(options.release, PACKAGES, PEER, "pacemaker")
     with (
         Ours.boot("bso", release=options.release, deb=options.deb) as ours,
         Booth.boot("bsb", release=options.release, packages=PACKAGES) as booth,

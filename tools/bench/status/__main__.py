@@ -13,7 +13,7 @@ from statistics import median
 from typing import Final
 
 from bench.status import simulation, systems
-from harness import command
+from harness import command, peers
 from harness.cluster import NODES, Cluster, boot
 from harness.packages import PACEMAKER_AND_PCS
 from harness.results import Measure, last_line, table
@@ -50,7 +50,9 @@ Figure = tuple[Measure, int, float]
 
 def main() -> int:
     """Run the benchmark."""
-    parser = command.make_parser("bench-status", "How fast a cluster is shown.", "bench", release="trixie")
+    parser = command.make_parser(
+        "bench-status", "How fast a cluster is shown.", "bench", release=peers.RELEASE
+    )
     parser.add_argument("--keys", default="", help=f"some of {','.join(key.name for key in KEYS)}")
     parser.add_argument("--units", type=command.positive, default=1000, help="active units (default: 1000)")
     parser.add_argument("--rounds", type=command.positive, default=5, help="runs on each node (default: 5)")
@@ -73,6 +75,7 @@ def _measure(options: argparse.Namespace, keys: Sequence[Measure]) -> Iterator[F
         with boot("bst", release=options.release, deb=options.deb, packages=PACEMAKER_AND_PCS) as cluster:
             cluster.command_sec = cluster.ask_sec = cluster.wait_sec = LIMIT_SEC
             if VS_PCS in keys:
+                peers.announce(options.release, PACEMAKER_AND_PCS, "pacemaker", "pcs")
                 yield from _compare(cluster, min(options.units, COMPARED_UNITS), options.rounds)
             else:
                 systems.replace_pacemaker(cluster)
