@@ -2,12 +2,8 @@
 """Compares the agent with that of the last release: its restart, and its longest step in a takeover."""
 
 import contextlib
-import fcntl
 import os
 import signal
-import socket
-import struct
-import termios
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,15 +11,12 @@ from typing import Final
 
 from bench.footprint.figures import AGENT_RESTART, LONGEST_STEP, Figures
 from bench.footprint.units import count_active, oneshots, start_all
-from harness import builds, usage
+from harness import builds, turns, usage
 from harness.cluster import NODES, Cluster, boot, join_all
 from harness.results import OURS
-from synod.base.errors import TimedOutError
 
 _UNITS: Final = 1000
 _TAKEOVER_SEC: Final = 600.0
-_PROBE_SEC: Final = 2.0
-"""The life of a connection. The agent waits 10 s for the first line of a request."""
 _POLL_SEC: Final = 0.002
 
 
@@ -88,26 +81,9 @@ def _take_over(cluster: Cluster) -> float:
 
 def _longest_step(cluster: Cluster, node: str) -> float:
     """Return the most processor seconds for which the agent has read no socket, until all units run."""
-    agent, longest = usage.Usage(cluster, node).agent(), 0.0
-    end = time.monotonic() + _TAKEOVER_SEC
-    while count_active(cluster, node) < _UNITS:
-        if time.monotonic() > end:
-            raise TimedOutError(f"{node} has not taken over all units within {_TAKEOVER_SEC:g} s")
-        before = usage.process_cpu_sec(agent)
-        with cluster.lab.connect(node, "/run/synod/agent.sock") as connection:
-            renew_at = time.monotonic() + _PROBE_SEC
-            while time.monotonic() < renew_at:
-                # A request without its end is only read, so it adds next to nothing to a step.
-                connection.send(b" ")
-                time.sleep(_POLL_SEC)
-                while _count_unread(connection) and time.monotonic() < end:
-                    time.sleep(_POLL_SEC)
-                after = usage.process_cpu_sec(agent)
-                longest, before = max(longest, after - before), after
-    return longest
-
-
-def _count_unread(connection: socket.socket) -> int:
-    """Return a size that is 0 once the other end has read all that was sent (SIOCOUTQ in unix(7))."""
-    (size,) = struct.unpack("i", fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(4)))
-    return int(size)
+    probe = turns.Probe(cluster, node, _POLL_SEC)
+    with probe.running():
+        cluster.wait(
+            lambda: count_active(cluster, node) == _UNITS, f"{node} runs all units", _TAKEOVER_SEC, poll=1
+        )
+    return max(turn.cpu_sec for turn in probe.take())
