@@ -245,6 +245,13 @@ bench-footprint: venv deb ## measure the memory of a node, and the cost of a rel
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.footprint $(PEERS) --keys "$(KEYS)" --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
+# make bench-width SIZES=30,300 KEYS=read,failover SEED=2 selects the sizes, the stages in tools/bench/width/rows.py,
+# and the shape.
+.PHONY: bench-width
+bench-width: containers venv deb ## time every verb, the bus, the Python client, a boot and a failover with 30 to 1,000 units
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.width --keys "$(KEYS)" --output $(BUILD)/bench \
+		$(if $(SIZES),--sizes "$(SIZES)") $(if $(SEED),--seed $(SEED))
+
 # make bench-scale NODES=12 KEYS=idle,busy boots fewer nodes, and measures only these two of idle, detection, busy and
 # reattach. The key simulation runs only if it is named.
 NODES := 48
