@@ -66,8 +66,8 @@ def bold(text: str) -> list[str]:
 
 
 def roff(page: Path) -> str:
-    text: str = publish_string(page.read_text(), writer=Writer(), settings_overrides=DOCUTILS)
-    return text
+    text = publish_string(page.read_text(), writer=Writer(), settings_overrides=DOCUTILS)
+    return subprocess.check_output(("sed", "-f", ROOT / "packaging/manpage.sed"), input=text, text=True)
 
 
 def every_page() -> pytest.MarkDecorator:
