@@ -120,6 +120,8 @@ async def test_fencing_does_not_need_the_history_file(daemon: FenceDaemon, fault
     elif fault == "fails":
         await until(lambda: "Cannot save the history" in daemon.log.read_text())
         file.rmdir()
+    else:
+        await until(lambda: "confirmed" in file.read_text())
     await saved(daemon, "confirmed")
 
 
