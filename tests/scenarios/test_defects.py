@@ -17,12 +17,16 @@ from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.floating.members import Members
 from synod.engine.jobs import prefetch
+from synod.engine.jobs.cancel import Cancellations
+from synod.engine.jobs.intents import Intents, Sign
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.protocol.events import UnitObserved
 from synod.engine.protocol.requests import Acknowledge, Drain, StartUnits, StopUnits
 from synod.engine.status.cluster import status
+from synod.engine.units.annotations import Annotations
 from synod.engine.units.life_cycle import LifeCycle
+from synod.engine.units.node_checks import NodeChecks
 from synod.engine.units.observations import Observations
 from tests.scenarios.helpers import (
     SEC,
@@ -275,6 +279,71 @@ def test_a_start_fails_and_the_status_shows_the_other_units(monkeypatch) -> None
     health = {one["unit"]: one["health"] for one in status(node_of(world, "c"))["units"]}
     assert (health[u("bad")], health[u("on-a")]) == ("critical", "ok")
     assert moves(order) == []
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("name", ["_spec_to_report", "_is_running"])
+def test_the_other_annotations_are_reported(name, monkeypatch) -> None:
+    world = running()
+    order = Order(world)
+    plant(monkeypatch, Annotations, name)
+    for machine in world.machines.values():
+        machine.reload({**machine.specs, u("bad"): spec("bad", prefer="b:20"), u("new"): spec("new")})
+    assert systemctl(world, "c", "start", "new").status == 0
+    becomes(world, lambda: is_named(world), "the health of each node names the unit")
+    world.run(12 * SEC)
+    assert moves(order, "new") == []
+    monkeypatch.undo()
+    becomes(world, lambda: row(world, "bad").spec == spec("bad", prefer="b:20"), "the edit is adopted")
+
+
+def test_the_other_node_checks_are_followed(monkeypatch) -> None:
+    world = running("per-node")
+    order = Order(world)
+    plant(monkeypatch, NodeChecks, "_retire")
+    checks = [spec(name, instances=None, node_check=name, health_check="/c") for name in ("bad", "new")]
+    for machine in world.machines.values():
+        machine.reload({**machine.specs, **{one.unit: one for one in checks}})
+    world.run(SEC)
+    assert synodctl(world, "c", StartUnits(unit=u("new"), is_waiting=True)).status == 0
+    becomes(world, lambda: state(world).nodes["b"].attribute("new"), "the log has the other result")
+    assert is_named(world)
+    assert moves(order, "new") == []
+
+
+def test_a_suspected_stop_that_raises_stops_no_unit() -> None:
+    def verdict(_):
+        raise PlantedError("planted")
+
+    world = running()
+    order = Order(world)
+    intents = node_of(world, "b")._components.stop_requests._intents
+    intents.check(u("bad"), Sign.BEGUN_JOB, 0, verdict)
+    becomes(world, lambda: is_named(world), "the health of each node names the unit")
+    world.run(12 * SEC)
+    assert moves(order) == []
+
+
+def test_a_start_that_raises_behind_its_gate_stops_no_unit(monkeypatch) -> None:
+    world = running(is_started=False)
+    order = Order(world)
+    monkeypatch.setattr(Cancellations, "passed", lambda self, gate: self._passed.update({gate.unit: gate}))
+    plant(monkeypatch, Cancellations, "_settle")
+    world.systemctl("b", "start", u("bad"))
+    becomes(world, lambda: is_named(world), "the health of each node names the unit")
+    assert systemctl(world, "c", "start", "late").status == 0
+    assert moves(order, "bad", "late") == []
+
+
+def test_a_callback_of_a_proposal_that_raises_stops_no_unit(monkeypatch) -> None:
+    world = running()
+    order = Order(world)
+    plant(monkeypatch, Intents, "_release")
+    world.systemctl("b", "stop", u("bad"))
+    becomes(world, lambda: is_named(world), "the health of each node names the unit")
+    assert systemctl(world, "b", "start", "late").status == 0
+    world.run(12 * SEC)
+    assert moves(order, "bad", "user", "late") == []
 
 
 def test_an_acknowledged_alarm_returns_only_while_the_defect_lasts(monkeypatch) -> None:

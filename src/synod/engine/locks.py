@@ -123,7 +123,7 @@ class Locks:
         lacks_watchdog = view.is_watchdog_running is False and not view.may_withdraw_watchdog
         if view.is_shutting_down or view.is_leaving:
             self._update(lock.refused(LockRefusal.OTHER, self._departure_text))
-        elif view.is_current and is_covered and (token := self._token(lock)):
+        elif view.is_current and is_covered and not view.is_state_doubtful and (token := self._token(lock)):
             self._update(lock.granted(token))
         elif view.is_current and lacks_watchdog and not request.is_advisory:
             reason = "the watchdog of this node does not run; see: systemctl status synod-watchdog"

@@ -13,7 +13,8 @@ these tasks that has pending work:
 An event that only the log handles, such as a heartbeat, skips these rounds if the log does nothing but send
 messages and no timer of a component has expired. So does gossip about a peer on a child.
 
-An exception in the work for a single unit sets it aside (context/defects.py). Any other ends the agent.
+An exception in the work for a single unit sets it aside (context/defects.py), and one in applying an entry
+leaves that entry out (cluster/replica.py). Any other ends the agent.
 
 Invariants:
 
@@ -38,7 +39,14 @@ from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import Usec, sooner
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction, LogAdapter
-from synod.engine.cluster.replica import ApplyEntry, Replica, apply_entry, read_snapshot
+from synod.engine.cluster.replica import (
+    ApplyEntry,
+    Replica,
+    apply_entry,
+    find_culprits,
+    read_entry,
+    read_snapshot,
+)
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.cluster.voters import first_voters
 from synod.engine.components import Components
@@ -71,6 +79,7 @@ from synod.model.commands import (
     Command,
     Fenced,
     NodeState,
+    NoOp,
     Origin,
     PreferParent,
     ReportUnnamed,
@@ -79,6 +88,7 @@ from synod.model.commands import (
     SaveMember,
     SetNode,
 )
+from synod.model.encoding import encode_command
 from synod.model.levels import SUPPORTED_LEVEL
 from synod.model.local_locks import LocalLock
 from synod.model.saved_state import SavedState
@@ -651,14 +661,14 @@ class Node:
             return
         self.view.set_has_log()
         was_replay, level = not self.view.is_registered, self.state.level
-        state, command, change = self.apply_entry(self.state, entry)
+        entry, (state, command, change) = self._apply(entry)
         self.view.set_state(state, change.nodes)
         testers = self.view.testers_of(change.attributes)
         nodes = change.nodes if change.is_about_nodes else ()
         self.view.set_rows_changed(state.rows if nodes else (*change.units, *change.offered, *testers))
         components.replica.state_changed((command, change))
         components.lease_need.note_locks()
-        self._compaction.applied(command, change)
+        self._compaction.applied(entry, command, change)
         components.reporter.annotations.applied(command, change)
         components.fail_counts.applied(command, change)
         components.floating.wake(change.offered)
@@ -686,6 +696,35 @@ class Node:
         elif nodes:
             components.peers.reconcile(nodes)
             components.outages.nodes_changed(nodes)
+
+    def _apply(self, entry: Committed) -> tuple[Committed, tuple[ClusterState, Command, Change]]:
+        """Apply an entry. If that raises, apply it without the host's additions, or else apply a NoOp.
+
+        Returns the applied entry, and the result of apply_entry().
+        """
+        try:
+            return entry, self.apply_entry(self.state, entry)
+        except Exception as error:
+            if not is_confinable(error):
+                raise
+            first = error
+        view, components, kind = self.view, self._components, type(read_entry(entry)).__name__
+        state = self._compaction.rebuild()
+        try:
+            result = apply_entry(state, entry)
+        except Exception as error:
+            if not is_confinable(error):
+                raise
+            state = self._compaction.rebuild()
+            view.set_state(state)
+            view.defects.warn(error, f"leave an entry of the log ({kind}) without effect")
+            components.proposals.blame(entry.req, error, partial(find_culprits, state, entry.index))
+            components.replica.left_out(entry.index, self._compaction.hasten)
+            entry = replace(entry, req=None, payload=encode_command(NoOp()))
+            return entry, self.apply_entry(state, entry)
+        view.set_state(state)
+        view.defects.warn(first, f"omit an entry of the log ({kind}) from its events and its history")
+        return entry, result
 
     def _carry_out(self, command: Command, change: Change, entry: Committed) -> None:
         """Perform the local action of a command that does more than change the replicated state."""

@@ -35,9 +35,10 @@ from synod.log.protocol.timing import ENTRY_BYTES
 from synod.log.relay.machine import RelayedLog
 from synod.log.relay.stall import STEP_USEC_MAX, WRITE_USEC
 from synod.model.commands import Command, NodeState, NoOp, ReportLag, RequestedRole
+from synod.model.encoding import decode_command
 from synod.model.rows import LAG_LEVEL
-from synod.model.snapshot import SnapshotEncoder
-from synod.model.state import Change
+from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
+from synod.model.state import Change, ClusterState
 
 TRANSFER_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The interval between a witness's attempts to transfer the leadership."""
@@ -274,29 +275,52 @@ class Compaction:
         self._encoder = SnapshotEncoder()
         self._growth = 0
         self._size = 0
+        self._base = b""
+        self._entries: list[Committed] = []
+        """The entries that lead from the encoded state ``_base``, or from an empty one, to the present."""
 
     def committed(self, entry: Committed) -> None:
         """Count the size of a committed entry."""
         self._growth += ENTRY_BYTES + len(entry.payload)
 
-    def applied(self, command: Command, change: Change) -> None:
+    def applied(self, entry: Committed, command: Command, change: Change) -> None:
         """Mark the rows that an entry changed for encoding."""
+        self._entries.append(entry)
         self._encoder.applied(command, change)
+
+    def rebuild(self) -> ClusterState:
+        """Return the state as of the last applied() as a new object, by replaying the entries."""
+        state = decode_state(self._base, self._view.state.specs) if self._base else ClusterState()
+        if self._entries:
+            for entry in self._entries:
+                state.apply(decode_command(entry.payload), entry.index)
+            self._base, self._entries = encode_state(state), []
+        return state
+
+    def hasten(self) -> None:
+        """Take a snapshot without waiting for the log to grow."""
+        self._growth = max(self._size, self._growth_bytes_min)
 
     def installed(self, snapshot: Install) -> None:
         """Start counting again from an installed snapshot."""
         self._encoder = SnapshotEncoder()
         self._growth, self._size = 0, len(snapshot.state)
+        self._base, self._entries = snapshot.state, []
 
     def reconcile(self, committed: Index) -> None:
         """Take a snapshot if the log has grown enough. ``committed`` is the last entry in the state."""
         has_grown = self._growth >= max(self._size, self._growth_bytes_min)
         # All nodes must begin the next log at the closing entry, so no snapshot may end later.
         is_open = not self._view.state.successor
-        if has_grown and is_open and self._encoder.prepare(self._view.state, ROWS_MAX):
+        if not (has_grown and is_open):
+            return
+        with self._view.defects.tolerate("skip a snapshot, so that its log keeps growing"):
+            if not self._encoder.prepare(self._view.state, ROWS_MAX):
+                return
             state = self._encoder.encode(self._view.state)
-            self._growth, self._size = 0, len(state)
+            self._size, self._base, self._entries = len(state), state, []
             self._post(Compact(index=committed, state=state))
+        self._growth = 0
 
 
 class Lag:

@@ -126,7 +126,7 @@ class Planning:
             self._view.defects.confine_each(units, self._add_to_pass)
         if not self._rest:
             return
-        piece, draft = self._plan(self._take_piece())
+        piece, draft = self._plan(self._view.defects.select(self, bool, self._take_piece()))
         if draft is None:
             if self._rest or self._unplanned:
                 self._view.timers.set(self, Usec(self._view.now + PAUSE_USEC))

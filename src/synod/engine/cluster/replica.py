@@ -14,25 +14,33 @@ is encoded anew for each checksum, because a cached row would hide a change that
 
 In two tiers, only the mesh is counted. A parent sends its checksum to its children once a majority of the
 mesh has the same checksum, so a child that differs from it has the wrong state.
+
+An entry whose application raises is *left out*: the node rebuilds its state without it, and applies a NoOp
+in its place. All agents of one version do the same, but another version may apply the entry. So the state is
+*doubtful*, and opens no gate and grants no lock, until each peer that was online has sent the same checksum
+or is fenced: it may have used a grant from that entry. A snapshot then replaces the entry, so that a
+corrected version does not replay it.
 """
 
 import hashlib
 from collections import Counter
 from collections.abc import Callable
-from typing import Final
+from dataclasses import fields, replace
+from typing import Any, Final
 
 from synod.base.codec import MalformedError
 from synod.base.errors import DivergedError, ReplicaError
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.log_adapter import ROWS_MAX
+from synod.engine.context.defects import is_confinable
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import StateChecksum
 from synod.log.protocol.effects import Committed, Install
 from synod.model.commands import Command, NodeState, RequestedRole
 from synod.model.encoding import decode_command
-from synod.model.snapshot import SnapshotEncoder, decode_state
+from synod.model.snapshot import SnapshotEncoder, copy_state, decode_state
 from synod.model.state import Change, ClusterState
 
 IDLE_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -49,6 +57,7 @@ REPORT_USEC: Final = Usec(60 * USEC_PER_SEC)
 ApplyEntry = Callable[[ClusterState, Committed], tuple[ClusterState, Command, Change]]
 """The type of apply_entry(). Hosts replace that function to record events, or to share a replica."""
 
+_UNCOMPARED: Final = "skip a comparison of its state with those of the other nodes"
 _UPGRADE: Final = "this node applies no later entry; upgrade Synod on it"
 
 
@@ -67,12 +76,39 @@ def apply_entry(state: ClusterState, entry: Committed) -> tuple[ClusterState, Co
 
 
 def read_snapshot(snapshot: Install, old: ClusterState) -> ClusterState:
-    """Return the state in a snapshot. Raises ReplicaError if this version does not know all of it."""
+    """Return the state in a snapshot. Raises ReplicaError if this version cannot read all of it."""
     try:
         return decode_state(snapshot.state, known=old.specs)
-    except MalformedError as error:
-        text = f"the snapshot up to entry {snapshot.index} cannot be read ({error}); {_UPGRADE}"
+    except Exception as error:
+        if not is_confinable(error):
+            raise
+        reason = str(error) if isinstance(error, MalformedError) else repr(error)
+        text = f"the snapshot up to entry {snapshot.index} cannot be read ({reason}); {_UPGRADE}"
         raise ReplicaError(text) from None
+
+
+def find_culprits(state: ClusterState, index: int, command: Command) -> list[UnitName]:
+    """Return the units to blame for a command that raises in a state.
+
+    That is its own unit, or else each one whose items raise when they are applied alone.
+    """
+    if unit := getattr(command, "unit", None):
+        return [unit]
+    items: dict[UnitName, dict[str, Any]] = {}
+    values = {field.name: getattr(command, field.name) for field in fields(command)}
+    lists = {name: one for name, one in values.items() if isinstance(one, tuple) and one}
+    lists = {name: one for name, one in lists.items() if hasattr(one[0], "unit")}
+    for name, listed in lists.items():
+        for item in listed:
+            items.setdefault(item.unit, dict.fromkeys(lists, ()))[name] += (item,)
+    trial, found = copy_state(state), []
+    for unit, own in items.items():
+        trial = replace(trial, revision=state.revision)  # else a plan would be outdated
+        try:
+            trial.apply(replace(command, **own), index)
+        except Exception:  # noqa: BLE001 (the copy is thrown away)
+            found.append(unit)
+    return found
 
 
 class Replica:
@@ -97,14 +133,32 @@ class Replica:
         """For each peer whose difference was logged, when the next one may be logged."""
         self._earliest = Usec(0)
         """When the next checksum of an idle log may begin."""
+        self._left_out = 0
+        """The index of the last entry that was left out."""
+        self._were_online: set[NodeName] = set()
+        """The nodes that were online at an entry that makes the state doubtful."""
+        self._on_confirmed: Callable[[], None] = lambda: None
 
     @property
     def warnings(self) -> list[str]:
         """A line for each member whose state was last seen to differ from this node's."""
-        return [
+        found = [
             f"the cluster state on '{peer}' differs from this node's since entry {index} or earlier"
             for peer, index in sorted(self._differing.items())
         ]
+        if self._view.is_state_doubtful:
+            found.append(
+                "this node starts no exclusive unit and grants no lock until all online nodes have "
+                f"confirmed that they have left out entry {self._left_out} too"
+            )
+        return found
+
+    def left_out(self, index: int, on_confirmed: Callable[[], None]) -> None:
+        """Doubt the state. Call this before state_changed() for the entry's substitute."""
+        self._left_out, self._on_confirmed = index, on_confirmed
+        nodes = self._view.state.nodes
+        self._were_online |= {name for name, row in nodes.items() if row.state is NodeState.ONLINE}
+        self._view.set_state_doubtful(is_doubtful=True)
 
     def state_changed(self, entry: tuple[Command, Change] | None = None) -> None:
         """Call this after each entry, with its command and its result, and after each snapshot.
@@ -126,21 +180,24 @@ class Replica:
             self._ahead = SnapshotEncoder()
         else:
             self._ahead.applied(*entry)
-        if before // BUSY_ENTRIES != state.applied // BUSY_ENTRIES:
+        if before // BUSY_ENTRIES != state.applied // BUSY_ENTRIES or state.applied == self._left_out > 0:
             ahead, self._ahead = self._ahead, SnapshotEncoder()
             if view.is_registered:
                 self._encoder = ahead
-                self._publish()
+                with view.defects.tolerate(_UNCOMPARED):
+                    self._publish()
         elif view.is_registered and -state.applied % BUSY_ENTRIES <= len(state.rows) // ROWS_MAX:
-            self._ahead.prepare(state, ROWS_MAX)
+            with view.defects.tolerate(_UNCOMPARED):
+                self._ahead.prepare(state, ROWS_MAX)
 
     def _encode(self) -> None:
         """Encode the next rows of a new checksum, and publish it after the last."""
-        if self._encoder.prepare(self._view.state, ROWS_MAX):
-            self._earliest = Usec(self._view.now + ROW_USEC * len(self._view.state.rows))
-            self._publish()
-        else:
-            self._view.timers.set(self, Usec(self._view.now + SLICE_USEC), self._encode)
+        with self._view.defects.tolerate(_UNCOMPARED):
+            if self._encoder.prepare(self._view.state, ROWS_MAX):
+                self._earliest = Usec(self._view.now + ROW_USEC * len(self._view.state.rows))
+                self._publish()
+            else:
+                self._view.timers.set(self, Usec(self._view.now + SLICE_USEC), self._encode)
 
     def connected(self, peer: NodeName) -> None:
         """Send the last checksum on a new stream, and forget that of the peer's earlier agent."""
@@ -200,6 +257,26 @@ class Replica:
             elif name not in self._differing:
                 self._differing[name] = own.index
                 self._report(name, own.index)
+        if self._view.is_state_doubtful and self._is_confirmed(own):
+            self._view.set_state_doubtful(is_doubtful=False)
+            self._view.outbox.enqueue(self._view.specs)
+            self._were_online.clear()
+            self._on_confirmed()
+
+    def _is_confirmed(self, own: StateChecksum) -> bool:
+        """Whether the parent, or each node of the mesh that could act, has left out the same entries."""
+        view, state = self._view, self._view.state
+        if own.index < self._left_out or not view.is_registered:
+            return False
+        if state.is_child(view.me):
+            return self._from_parent == own
+        awaited = [
+            name
+            for name, row in state.nodes.items()
+            if row.state is NodeState.ONLINE
+            or (row.state is NodeState.LOST and row.has_watchdog and name in self._were_online)
+        ]
+        return all(self._checksums.get(name) == own for name in awaited if not state.is_child(name))
 
     def _report(self, peer: NodeName, index: int) -> None:
         view = self._view

@@ -10,14 +10,15 @@ The effects from before an exception are executed. Their order is safe at every 
 be killed between any two of them.
 
 Nothing that the safety of other units rests on may be confined: the log, the lease, the watchdog, the
-anchors and the deadlines of tickets. An error there ends the agent.
+anchors and the deadlines of tickets. An error there ends the agent. cluster/replica.py has the rule for an
+entry whose application raises.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from functools import partial
 from traceback import walk_tb
 from types import TracebackType
-from typing import Final
+from typing import Final, TypeVar
 
 from synod.base.errors import ReplicaError
 from synod.base.ids import NodeName, UnitName
@@ -32,6 +33,8 @@ UNIT_ROUNDS_MAX: Final = 100
 """The most rounds of one step for which a unit may be queued. A unit settles in about three."""
 FRAMES_MAX: Final = 20
 """How many of the innermost frames the journal gets. A RecursionError has a thousand."""
+
+_ResultT = TypeVar("_ResultT")
 
 
 class UnsettledError(Exception):
@@ -54,22 +57,38 @@ class Defects:
         self._set_aside: Final[dict[UnitName, str]] = {}
         self.aside: Final[Mapping[UnitName, str]] = self._set_aside
         """The units, each with a text for the health. The same defect always has the same text."""
+        self.warnings: Final[dict[str, None]] = {}
+        """The texts for the health about defects that concern no single unit."""
         self.last_error: BaseException | None = None
         """The simulator raises this, so that a confined defect still fails a run."""
         self._reported: Final[set[str]] = set()
         self._rounds: Final[dict[UnitName, int]] = {}
-        self._observer: Callable[[Iterable[UnitName]], None] = lambda _: None
+        self._left_out: Final[dict[UnitName, set[Hashable]]] = {}
+        """For some of the units that are set aside, the components whose each() leaves them out."""
+        self._observers: Final[list[Callable[[Iterable[UnitName]], None]]] = []
 
     def observe(self, observer: Callable[[Iterable[UnitName]], None]) -> None:
         """Call ``observer`` with the units that are taken up again."""
-        self._observer = observer
+        self._observers.append(observer)
 
     def confine(self, *units: UnitName) -> "Confinement":
         """Return a context manager that ends its block at an exception, and sets these units aside.
 
         Without a unit only the journal shows the defect, so the caller must have another way to do the work.
         """
-        return Confinement(self, units)
+        return Confinement(self, units, "")
+
+    def tolerate(self, consequence: str) -> "Confinement":
+        """Like confine(), for work that the node can do without. The argument is that of warn()."""
+        return Confinement(self, (), consequence)
+
+    def warn(self, error: BaseException, consequence: str) -> None:
+        """Name a defect in the health until the agent ends. ``consequence`` follows the node's name."""
+        text = (
+            f"A defect of Synod ({self.report(error)}) has made {self._me} {consequence}. See the journal "
+            "there; a restart of synod.service clears this warning."
+        )
+        self.warnings[text] = None
 
     def confine_each(
         self, units: Collection[UnitName], work: Callable[[Collection[UnitName]], object]
@@ -84,6 +103,33 @@ class Defects:
             for unit in units:
                 with self.confine(unit):
                     work((unit,))
+
+    def each(
+        self, owner: Hashable, work: Callable[[UnitName], _ResultT | None], units: Iterable[UnitName]
+    ) -> list[_ResultT]:
+        """Call ``work`` for each unit, and return the true results. ``owner`` is the calling component.
+
+        A unit for which it raises is set aside, and left out of the owner's calls until it is taken up.
+        """
+        results = []
+        for unit in units:
+            if owner not in self._left_out.get(unit, ()):
+                with self.confine(unit):
+                    if result := work(unit):
+                        results.append(result)
+                    continue
+                self.leave_out(owner, unit)
+        return results
+
+    def select(
+        self, owner: Hashable, test: Callable[[UnitName], object], units: Iterable[UnitName]
+    ) -> list[UnitName]:
+        """Like each(), but return the units that pass a test."""
+        return self.each(owner, lambda unit: unit if test(unit) else None, units)
+
+    def leave_out(self, owner: Hashable, unit: UnitName) -> None:
+        """Leave a unit that is set aside out of a component's calls of each()."""
+        self._left_out.setdefault(unit, set()).add(owner)
 
     def begin_step(self) -> None:
         """Renew the rounds of all units."""
@@ -122,7 +168,7 @@ class Defects:
         if name not in self._reported:
             self._reported.add(name)
             lines = [
-                f"The agent goes on after a defect in its handling of {repr(unit) if unit else 'units'}.",
+                f"The agent goes on after a defect{f' in its handling of {unit!r}' if unit else ''}.",
                 "Traceback (most recent call last):",
                 *(f'  File "{code.co_filename}", line {line}, in {code.co_name}' for code, line in frames),
                 f"{kind}: {error}",
@@ -132,16 +178,19 @@ class Defects:
 
     def _take_up(self, unit: UnitName) -> None:
         del self._set_aside[unit]
+        self._left_out.pop(unit, None)
         self._outbox.enqueue([unit])
-        self._observer([unit])
+        for observer in self._observers:
+            observer([unit])
 
 
 class Confinement:
     """The result of ``Defects.confine()``. contextlib's generators would cost four times as much."""
 
-    def __init__(self, defects: Defects, units: tuple[UnitName, ...]) -> None:
+    def __init__(self, defects: Defects, units: tuple[UnitName, ...], consequence: str) -> None:
         self._defects = defects
         self._units = units
+        self._consequence = consequence
 
     def __enter__(self) -> None:
         pass
@@ -151,5 +200,8 @@ class Confinement:
     ) -> bool:
         if error is None or not is_confinable(error):
             return False
-        self._defects.blame(self._units, error)
+        if self._consequence:
+            self._defects.warn(error, self._consequence)
+        else:
+            self._defects.blame(self._units, error)
         return True

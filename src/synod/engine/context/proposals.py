@@ -36,6 +36,8 @@ RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """The retry interval: longer than a commit, shorter than an election."""
 TIMEOUT_USEC: Final = Usec(30 * USEC_PER_SEC)
 """How long a proposal is retried by default."""
+DEFECT_PAUSE_USEC: Final = Usec(2 * USEC_PER_SEC)
+"""How long a proposal stays pending after its entry was left out. A repetition is costly for every node."""
 
 Settled = Callable[[Change | None], object]
 """Called once with the change that the command made, or with None if the outcome is unknown.
@@ -147,7 +149,7 @@ class Proposals:
 
     def withdraw(self, number: int) -> None:
         """Stop retrying a pending proposal and settle it as unknown. It may be in the log already."""
-        self._take(number).settled(None)
+        self._settle(self._take(number), None)
 
     def withdraw_keyed(self, key: Hashable) -> None:
         """Withdraw the proposals from ensure() with this key, or with a tuple that begins with it."""
@@ -163,15 +165,42 @@ class Proposals:
         """Settle the last proposal of a unit's desired state as refused, if it is an unsent stop."""
         number, desired = self._desired.get(unit, (0, None))
         if desired is Desired.STOPPED and number in self._pending and not self._pending[number].was_sent:
-            self._take(number).settled(Change(refusal="the unit was started again"))
+            self._settle(self._take(number), Change(refusal="the unit was started again"))
 
     def settle(self, req: ReqId | None, change: Change | None) -> None:
         """Settle the proposal of an applied entry, if it is this node's. ``change`` is None if unknown."""
-        is_own = req is not None and (req.client, req.boot) == (self._client, self._boot)
-        if req is not None and is_own and req.seq in self._pending:
+        if req is not None and self._is_awaited(req):
             proposal = self._take(req.seq)
             if change is not None and not change.refusal:
                 self.latency.add(self._now - proposal.proposed_at)
+            self._settle(proposal, change)
+
+    def _is_awaited(self, req: ReqId) -> bool:
+        return (req.client, req.boot) == (self._client, self._boot) and req.seq in self._pending
+
+    def blame(
+        self, req: ReqId | None, error: Exception, culprits: Callable[[Command], list[UnitName]]
+    ) -> None:
+        """Follow an entry that was left out after ``error``, if it is this node's. Its outcome is unknown.
+
+        The units that are at fault are set aside, and left out of the next proposals with the same key.
+        """
+        if req is not None and self._is_awaited(req):
+            defects, proposal = self._view.defects, self._pending[req.seq]
+            units = culprits(proposal.command)
+            defects.blame(units, error)
+            for key in [key for key, number in self._keyed.items() if number == req.seq]:
+                for unit in units:
+                    defects.leave_out(key, unit)
+            proposal.retry_at = proposal.deadline = Usec(self._now + DEFECT_PAUSE_USEC)
+            self._schedule(req.seq, proposal)
+
+    def _settle(self, proposal: _Pending, change: Change | None) -> None:
+        """Call back. If the command is about a unit, a defect sets that unit aside."""
+        if unit := getattr(proposal.command, "unit", NO_UNIT):
+            with self._view.defects.confine(unit):
+                proposal.settled(change)
+        else:
             proposal.settled(change)
 
     def retry_all(self) -> None:
@@ -195,7 +224,7 @@ class Proposals:
             if sequence not in self._pending:
                 continue  # withdrawn by the callback of an earlier one
             if proposal.deadline <= self._now:
-                self._take(sequence).settled(proposal.refusal)
+                self._settle(self._take(sequence), proposal.refusal)
             elif proposal.retry_at <= self._now:
                 proposal.retry_at = Usec(self._now + RETRY_USEC)
                 self._send(sequence, proposal)

@@ -115,7 +115,7 @@ class NodeView:
         self.lease_state, self.is_lease_fresh = LeaseState.NONE, False
         self.may_announce_watchdog = True
         self.is_watchdog_running: bool | None = None
-        self.awaits_unfencing = False
+        self.awaits_unfencing = self.is_state_doubtful = False
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = self.is_quorum_ending = False
         self.ends_with_lease = self.is_yielding = self.is_lagging = False
         self.usable_until: int | None = None
@@ -296,6 +296,12 @@ class NodeView:
     def set_lag(self, *, is_lagging: bool, usable_until: int | None) -> None:
         """Record whether this node lags, and the last epoch that its reports cannot end; None for all."""
         self.is_lagging, self.usable_until = is_lagging, usable_until
+
+    # Owned by cluster/replica.py
+
+    def set_state_doubtful(self, *, is_doubtful: bool) -> None:
+        """Record whether other nodes may have applied an entry that this node has left out."""
+        self.is_state_doubtful = is_doubtful
 
     # Owned by fencing/anchors.py
 

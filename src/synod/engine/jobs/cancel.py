@@ -94,13 +94,15 @@ class Cancellations:
 
     def reconcile(self, waiting: Container[int]) -> None:
         """Check the starts that have passed their gates. ``waiting`` holds the clients without a reply."""
-        for unit in [unit for unit, gate in self._followed.items() if gate.client not in waiting]:
-            self._unfollow(unit)
-        for unit, gate in list(self._passed.items()):
-            is_canceled = unit in self._dropped and self._revert_if_canceled(gate)
-            if is_canceled or not self._view.observed(unit).is_still or self._exclusive.is_starting(unit):
-                del self._passed[unit]
-                self._settle(unit)
+        answered = [unit for unit, gate in self._followed.items() if gate.client not in waiting]
+        self._view.defects.each(self, self._unfollow, answered)
+        self._view.defects.each(self, self._check_passed, list(self._passed))
+
+    def _check_passed(self, unit: UnitName) -> None:
+        is_canceled = unit in self._dropped and self._revert_if_canceled(self._passed[unit])
+        if is_canceled or not self._view.observed(unit).is_still or self._exclusive.is_starting(unit):
+            del self._passed[unit]
+            self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:
         """Let the life cycle start the unit again after a dropped job.

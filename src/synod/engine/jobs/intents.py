@@ -152,8 +152,11 @@ class Intents:
 
     def reconcile(self) -> None:
         """Decide the suspicions whose units have been read again."""
-        checks = [(unit, *item) for unit, one in self._intents.items() for item in one.signs.items()]
-        for unit, sign, check in checks:
+        self._view.defects.each(self, self._decide, list(self._intents))
+        self._view.defects.each(self, self._forget_hold, list(self._committed))
+
+    def _decide(self, unit: UnitName) -> None:
+        for sign, check in list(self._intents.get(unit, _Intent()).signs.items()):
             cause = None if check is None else self._causes.rechecked(_read_for(unit, sign))
             if check is None or cause is None or (is_meant := check.verdict(cause)) is None:
                 continue
@@ -162,7 +165,9 @@ class Intents:
             else:
                 check.done()
             self.dismiss(unit, sign)
-        for unit in [unit for unit in self._committed if self._has_hold_stopped(unit)]:
+
+    def _forget_hold(self, unit: UnitName) -> None:
+        if self._has_hold_stopped(unit):
             del self._committed[unit]
             self._saved.save(unit, NO_HOLD)
 

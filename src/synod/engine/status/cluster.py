@@ -263,6 +263,7 @@ def status(node: Node, *troubles: str, units: list[UnitInfo] | None = None) -> C
     troubles += tuple(LinkStatus(node.view, node.suspicions).warnings)
     troubles += (*_unproved_stops(node), *tier_warnings(node), *_retained_locks(node), *_lag_warnings(node))
     troubles += tuple(node.view.defects.aside[unit] for unit in unnamed_defects(node.view))
+    troubles += tuple(node.view.defects.warnings)
     if node.log_core.quorate:
         troubles += (*site_warnings(node.state), *copy_warnings(node.state), *_bus_warnings(node))
         troubles += (

@@ -39,6 +39,7 @@ class Annotations:
         """The instances that have lost their rows since the last SpecsLoaded. The host may yet drop them."""
         self._level = view.state.level
         """The cluster's feature level at that comparison."""
+        view.defects.observe(lambda _: self.compare_again())
 
     def specs_loaded(self) -> None:
         """Report the removed instances that the host has kept, because they are being started."""
@@ -59,8 +60,8 @@ class Annotations:
         nodes = change.nodes if change.is_about_nodes else ()
         is_borrowed = view.errors and (nodes or any(unit in view.errors for unit in change.units))
         if isinstance(command, ReportSpecs) or nodes:
-            is_borrowed = is_borrowed or any(
-                map(self._lacking_owners, view.specs if nodes else change.units)
+            is_borrowed = is_borrowed or bool(
+                view.defects.each(self, self._lacking_owners, view.specs if nodes else change.units)
             )
         # An instance may get a new row before the host has dropped the annotation of the removed one.
         is_missing = isinstance(command, ReportSpecs) and any(
@@ -78,27 +79,27 @@ class Annotations:
         if is_unprotected and not view.needs_lease(view.me):
             return  # this child had no lease, and reports a running instance once its watchdog is armed
         self._compared, self._level = view.specs, view.state.level
-        known = {
-            unit: row.reports[view.me] for unit, row in view.state.rows.items() if view.me in row.reports
-        }
-        index = view.state.specs
-        changed = [
-            unit
-            for unit in view.specs
-            if not index.is_same(known.get(unit, ""), self._spec_to_report(unit))
-            or view.row(unit).errors.get(view.me) != view.errors.get(unit)
-        ]
-        # An annotation with a key that some member does not know waits for that member's upgrade.
-        changed = [unit for unit in changed if not view.level_obstacle(view.specs[unit])]
-        changed = [unit for unit in changed if unit in view.state.rows or unit not in self._removed]
-        gone = [unit for unit in known if unit not in view.specs]
-        gone += [unit for unit in view.live_units if self._late.is_unreported(unit)]
+        changed = view.defects.select(self, self._has_changed, view.specs)
+        absent = [unit for unit in view.state.rows if unit not in view.specs]
+        gone = view.defects.select(self, lambda unit: view.me in view.row(unit).reports, absent)
+        gone += view.defects.select(self, self._late.is_unreported, view.live_units)
         self._observations.catch_up(changed)
         to_report = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
         if len(to_report) < len(changed) + len(gone):
             self._compared = None  # compare again when the stale units have been read
         if to_report:
             self._proposals.ensure(self, self._next_report(to_report), lambda _: self.compare_again())
+
+    def _has_changed(self, unit: UnitName) -> bool:
+        """Whether the log lacks a local annotation or its error, and can take it."""
+        view, row = self._view, self._view.row(unit)
+        is_same = view.state.specs.is_same(row.reports.get(view.me, ""), self._spec_to_report(unit))
+        if is_same and row.errors.get(view.me) == view.errors.get(unit):
+            return False
+        # An annotation with a key that some member does not know waits for that member's upgrade.
+        return not view.level_obstacle(view.specs[unit]) and (
+            unit in view.state.rows or unit not in self._removed
+        )
 
     def _spec_to_report(self, unit: UnitName) -> UnitSpec:
         """Return this node's annotation, or that of the others if an error keeps the unit from running here.
@@ -134,21 +135,11 @@ class Annotations:
     def _next_report(self, units: list[UnitName]) -> ReportSpecs:
         """Return the entry that reports these units, or the first piece of them if many need their spec."""
         view = self._view
-        digests = {unit: text for unit in units if (text := self._adopted_digest(unit))}
+        digests = dict(view.defects.each(self, self._adopted_digest, units))
         if len(units) - len(digests) > PIECE_UNITS:
             units = first_piece(units, view.specs)
         same = frozenset(unit for unit in units if unit in digests)
-        reports = tuple(
-            SpecReport(
-                unit=unit,
-                spec=self._spec_to_report(unit) if unit in view.specs else None,
-                is_running=self._is_running(unit),
-                error=view.errors.get(unit, ""),
-                is_late=self._is_running(unit) and self._late.is_late(unit),
-            )
-            for unit in units
-            if unit not in same
-        )
+        reports = tuple(view.defects.each(self, self._report, [unit for unit in units if unit not in same]))
         is_first = any(not view.row(unit).reports for unit in units)
         online = [
             name for name, row in view.state.nodes.items() if is_first and row.state is NodeState.ONLINE
@@ -164,11 +155,21 @@ class Annotations:
             )
         )
 
-    def _adopted_digest(self, unit: UnitName) -> str:
-        """Return the digest of a unit's annotation if ``ReportSpecs.adopted`` can report it; else ""."""
+    def _report(self, unit: UnitName) -> SpecReport:
+        return SpecReport(
+            unit=unit,
+            spec=self._spec_to_report(unit) if unit in self._view.specs else None,
+            is_running=self._is_running(unit),
+            error=self._view.errors.get(unit, ""),
+            is_late=self._is_running(unit) and self._late.is_late(unit),
+        )
+
+    def _adopted_digest(self, unit: UnitName) -> tuple[UnitName, str] | None:
+        """Return a unit with the digest of its annotation, if ``ReportSpecs.adopted`` can report it."""
         view, row = self._view, self._view.row(unit)
         is_plain = view.me not in row.reports and unit not in view.errors and not self._is_running(unit)
-        return adopted_digest(row, view.state.specs) if is_plain and row.spec == view.specs.get(unit) else ""
+        text = adopted_digest(row, view.state.specs) if is_plain and row.spec == view.specs.get(unit) else ""
+        return (unit, text) if text else None
 
     def _is_running(self, unit: UnitName) -> bool:
         """Whether the unit runs here, and is annotated here, was adopted as a per-node unit or is watched.

@@ -125,7 +125,9 @@ class LocalData:
                 del results[0]
             if not results:
                 del self._unreported[unit]
-        news = [results[0] for results in self._unreported.values()][:REPORTS_MAX]
+        news = view.defects.each(self, lambda unit: self._unreported[unit][0], self._unreported)[
+            :REPORTS_MAX
+        ]
         free = [one.unit for one in news if view.me not in data.bindings(view.row(one.unit))]
 
         def settled(_: object) -> None:

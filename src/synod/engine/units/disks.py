@@ -276,7 +276,7 @@ class LocalDisks:
     def _report(self) -> None:
         if self._proposals.is_pending(self):
             return
-        news = list(filter(None, map(self._news, self._unreported)))
+        news = self._view.defects.each(self, self._news, self._unreported)
         self._unreported = {disk.unit: None for disk in news}
         if news:
             report = ReportDisks(node=self._view.me, disks=tuple(news[:DISKS_MAX]))

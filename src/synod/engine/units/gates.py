@@ -47,7 +47,8 @@ class Gates:
             is_open = is_open or (self._view.is_lease_fresh and self._view.anchored.get(unit) == grant.epoch)
             is_open = is_open and (unit in self._open or self._view.is_spec_committed(unit))
             is_open = is_open and self._proposals.proposed_state(unit) is not Desired.STOPPED
-            if self._view.usable_until is not None and grant.epoch > self._view.usable_until:
+            may_have_ended = self._view.usable_until is not None and grant.epoch > self._view.usable_until
+            if may_have_ended or self._view.is_state_doubtful:
                 is_open = is_open and self._open.get(unit) == grant.epoch
             if is_open and unit not in self._open:
                 is_open = not self._view.awaits_unfencing and self._mark_in_use(unit)

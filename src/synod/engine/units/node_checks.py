@@ -68,26 +68,29 @@ class NodeChecks:
         if view.is_shutting_down or not (view.are_units_read and view.me in view.state.nodes):
             return  # a shutdown stops the checks, and must leave the other units to OnNodeShutdown=
         self._index()
-        for unit, name in self._attributes.items():
-            seen = view.observed(unit)
-            self._retire(unit, name)
-            has_run = unit in self._results or (view.is_current and self._logged().get(name) == PASSED)
-            is_shared = unit not in self._results and name in self._values
-            is_running = self._is_restarting(unit) or seen.is_up or seen.is_unclear
-            if has_run and not (is_running or is_shared):
-                self._record(unit, has_passed=False)
-            if self._has_given_way(unit, name):
-                self._record(unit, has_passed=False)
-            if unit in self._results or not (seen.is_up or view.row(unit).is_wanted):
-                self._awaited_until.pop(unit, None)
-            else:
-                self._awaited_until.setdefault(unit, Usec(view.now + FIRST_RESULT_USEC))
+        view.defects.each(self, self._follow, self._attributes)
         if self._attributes:
             tables = (self._awaited_until, self._unchecked_until, self._restarting_until)
             times = (at for table in tables for at in table.values() if at > view.now)
             view.timers.set(self, min(times, default=None))
         if view.is_current:
             self._report()
+
+    def _follow(self, unit: UnitName) -> None:
+        view, name = self._view, self._attributes[unit]
+        seen = view.observed(unit)
+        self._retire(unit, name)
+        has_run = unit in self._results or (view.is_current and self._logged().get(name) == PASSED)
+        is_shared = unit not in self._results and name in self._values
+        is_running = self._is_restarting(unit) or seen.is_up or seen.is_unclear
+        if has_run and not (is_running or is_shared):
+            self._record(unit, has_passed=False)
+        if self._has_given_way(unit, name):
+            self._record(unit, has_passed=False)
+        if unit in self._results or not (seen.is_up or view.row(unit).is_wanted):
+            self._awaited_until.pop(unit, None)
+        else:
+            self._awaited_until.setdefault(unit, Usec(view.now + FIRST_RESULT_USEC))
 
     def _report(self) -> None:
         view = self._view

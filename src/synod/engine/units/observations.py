@@ -51,6 +51,7 @@ class Observations:
         self._releasing_claims: dict[UnitName, None] = {}
         view.share_releasing_claims(self._releasing_claims)
         self._observe_at: Usec | None = None
+        view.defects.observe(lambda _: self._report_within(OBSERVE_USEC))
 
     @property
     def is_complete(self) -> bool:
@@ -255,22 +256,11 @@ class Observations:
         if not self.is_complete:
             self._report_within(OBSERVE_USEC)
             return
-        view, unreported = self._view, self._oneshot_results.unreported
+        view = self._view
         unused = dict.fromkeys(filter(self._is_unused, self._changed))
         self._omitted |= unused
-        known = ((unit, self._observed[unit]) for unit in self._changed if unit in view.state.rows)
-        to_report = []
-        for unit, active in known:
-            with view.defects.confine(unit):
-                if unit not in unused and self._is_unreported(view.state.rows[unit], active):
-                    item = Observation(
-                        unit=unit,
-                        active=active,
-                        is_stopped=self._is_stopped(unit),
-                        oneshot_result=unreported(unit),
-                        is_waiting=self._per_node.is_waiting(unit),
-                    )
-                    to_report.append(item)
+        known = [unit for unit in self._changed if unit in view.state.rows and unit not in unused]
+        to_report = view.defects.each(self, self._news, known)
         self._changed.clear()
         self._changed |= {item.unit: None for item in to_report}
         changed = tuple(item for item in to_report if not self._is_early(item.unit, item.active))
@@ -282,6 +272,17 @@ class Observations:
             self._proposals.ensure(self, report, settled)
         if len(changed) < len(to_report):
             self._report_within(OBSERVE_USEC)
+
+    def _news(self, unit: UnitName) -> Observation | None:
+        if not self._is_unreported(self._view.state.rows[unit], self._observed[unit]):
+            return None
+        return Observation(
+            unit=unit,
+            active=self._observed[unit],
+            is_stopped=self._is_stopped(unit),
+            oneshot_result=self._oneshot_results.unreported(unit),
+            is_waiting=self._per_node.is_waiting(unit),
+        )
 
     def _settled(self, change: Change | None) -> None:
         """Allow the next report; schedule a retry if the outcome of this report is unknown."""
