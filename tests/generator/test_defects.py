@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from synod.config import load
 from synod.config.specifiers import Host
 from synod.config.verify import files, linter
 from synod.early.generator.annotation import Annotation
@@ -101,3 +102,13 @@ def test_verify_reports_it_and_checks_the_others(root: Path, monkeypatch: pytest
     found = {(one.unit, one.code) for one in linter.verify(root)}
     assert {unit for unit, code in found if code == "internal"} == {"odd.service"}
     assert {unit for unit, code in found if code == "unknown-key"} == set(UNITS)
+
+
+def test_a_defect_in_the_parser_becomes_an_error_of_the_unit(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(load, "parse", failing_for_odd(load.parse, lambda _, path: Path(path).name))
+    units = {name: load.parse_unit(root / "etc/systemd/system" / name, ()) for name in UNITS}
+    assert units["odd.service"].annotation.spec is None
+    found = linter.errors(units, linter.index_of(root)[0], Host())
+    assert [unit for unit, one in found.items() if one.code == "internal"] == ["odd.service"]

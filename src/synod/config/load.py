@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from synod.base.ids import UnitName, is_unit_name
-from synod.config.annotation import Annotation, parse_annotation
+from synod.config.annotation import Annotation, defect, parse_annotation
 from synod.config.dropins import UnitIndex, root_prefix
 from synod.config.finding import Finding, finding
 from synod.config.specifiers import Host, expand
@@ -147,11 +147,14 @@ def _load(
     findings: list[Finding] = []
     paths = [fragment] if fragment else []
     read = [_read(str(path), root, name, findings) for path in (*paths, *dropins)]
+    annotation = parse_annotation(name, read, host)
+    if unparsed := next((one for one in findings if one.code == "internal"), None):  # it may be annotated
+        annotation = Annotation(unit=name, spec=None, mentions=(), findings=(), file=unparsed.file, line=0)
     return LoadedUnit(
         name=name,
         fragment=read[0] if fragment else None,
         dropins=tuple(read[len(paths) :]),
-        annotation=parse_annotation(name, read, host),
+        annotation=annotation,
         findings=tuple(findings),
         pulled_in=pulled_in,
     )
@@ -169,4 +172,6 @@ def _read(path: str, root: str, unit: str, findings: list[Finding]) -> IniFile:
         return IniFile(path=path)
     except OSError as error:
         findings.append(finding("unreadable", str(error.strerror), file=path, unit=unit))
-        return IniFile(path=path)
+    except Exception as error:  # noqa: BLE001 (docs/safety.md, 4.12)
+        findings.append(defect(error, unit=unit, file=path))
+    return IniFile(path=path)

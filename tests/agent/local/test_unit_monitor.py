@@ -85,6 +85,27 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
     assert isinstance(loaded, SpecsLoaded)
 
 
+async def test_a_defect_in_a_reading_is_named_and_the_next_reload_ends_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    generated, events = Generated(), list[Event]()
+    home = generated.home = unit_monitor.UnitMonitor(Bus(), generated, None, None, events.append, {})
+    monkeypatch.setattr(home.jobs, "read", read)
+    generated.parts = lambda: 1 // 0
+    home.annotations.reread()
+    reading = asyncio.ensure_future(home.annotations.keep_read())
+    async with asyncio.timeout(30):
+        while not home.annotations.warnings:
+            assert not (await asyncio.wait([reading], timeout=0.01))[0], reading.exception()
+        assert "ZeroDivisionError" in home.annotations.warnings[0]
+        del generated.parts
+        home.annotations.note_reload()
+        while not events:
+            await asyncio.wait([reading], timeout=0.01)
+    reading.cancel()
+    assert home.annotations.warnings == []
+
+
 async def test_of_all_new_jobs_the_node_hears_those_of_gates() -> None:
     events = list[Event]()
     home = unit_monitor.UnitMonitor(

@@ -221,6 +221,12 @@ class Annotations:
                 _logger.warning("Cannot read the annotations, retrying: %s", error)
                 await asyncio.sleep(1)
                 continue
+            except Exception as error:  # all nodes have the same files (docs/safety.md, 4.12)
+                text = f"A defect of Synod ({error!r:.200}) keeps this node from reading its unit files"
+                _logger.exception("%s; it tries again at the next daemon-reload.", text)
+                self.warnings = [f"{text}. See the journal there."]
+                await self._reread.wait()
+                continue
             async with asyncio.TaskGroup() as tasks:
                 linting = tasks.create_task(self._linter.check(self._reported_tree))
                 await self._reread.wait()
