@@ -4,9 +4,12 @@
 Each defect is planted on all nodes. The simulator's checkers find a second copy, and any other exception.
 """
 
+from types import SimpleNamespace
+
 import pytest
 
 from simtest.world import CheckedWorld
+from synod.agent.member.runtime import TimedNode
 from synod.api.problems import list_problems
 from synod.base.messages import MessageId
 from synod.engine.cluster import planning
@@ -157,6 +160,24 @@ def test_a_unit_that_never_settles_is_set_aside(kind, monkeypatch) -> None:
     world.run(12 * SEC)
     assert moves(order) == []
     assert {alarm.unit for _, alarm in state(world).alarms} == {u("bad")}
+
+
+@pytest.mark.sweep(keep=1)
+def test_an_endless_loop_in_the_work_for_a_unit_is_ended(monkeypatch) -> None:
+    world, sound = running(), LifeCycle.advance
+
+    def endless(self, instance, *rest):
+        for _ in range(3 * 10**8 if instance.unit == u("bad") else 0):
+            pass
+        return sound(self, instance, *rest)
+
+    order, node = Order(world), node_of(world, "b")
+    node.step = TimedNode(SimpleNamespace(step=node.step, view=node.view)).step
+    monkeypatch.setattr(LifeCycle, "advance", endless)
+    touch(world)
+    becomes(world, lambda: is_named(world), "the health of each node names the unit")
+    world.run(12 * SEC)
+    assert moves(order) == []
 
 
 @pytest.mark.sweep(keep=3)

@@ -4,6 +4,7 @@
 import asyncio
 import contextlib
 import logging
+import signal
 import socket
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
@@ -47,6 +48,7 @@ from synod.base.refusals import Refusals
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.cluster.link_status import is_alive
 from synod.engine.cluster.suspicion import ADDRESS
+from synod.engine.context.defects import SLICE_USEC
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
 from synod.engine.protocol.events import (
@@ -82,6 +84,27 @@ UNATTENDED_SEC: Final = 10.0
 """How long avoid_fencing() waits for its two commits. Enough for several elections."""
 
 _logger = logging.getLogger(__name__)
+
+
+class TimedNode:
+    """Interrupts a long step, so that the engine can end an endless loop in its work for a unit."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        signal.signal(signal.SIGVTALRM, lambda *_: node.view.defects.count_slice())
+
+    @property
+    def deadline(self) -> Usec | None:
+        """See ``Node``."""
+        return self._node.deadline
+
+    def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
+        """See ``Node``. The timer counts processor time, so neither load nor a pause advances it."""
+        signal.setitimer(signal.ITIMER_VIRTUAL, SLICE_USEC / USEC_PER_SEC, SLICE_USEC / USEC_PER_SEC)
+        try:
+            return self._node.step(event, now)
+        finally:
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
 
 class RunningMember:
@@ -147,7 +170,7 @@ class RunningMember:
             left=left,
             log_closed=migration.closed,
         )
-        self._host = Host[Event, Effect](node, executor.perform, Tick(), make_batch())
+        self._host = Host[Event, Effect](TimedNode(node), executor.perform, Tick(), make_batch())
         unit_monitor.watched.is_observed = lambda unit: node.view.observed(unit) != LocalUnit(unit=unit)
         self.observe(self._notice)
         self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)

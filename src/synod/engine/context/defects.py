@@ -2,7 +2,7 @@
 """Confines a defect in the handling of a unit to that unit (docs/safety.md, 4.12).
 
 All nodes have the same units and the same log, so an exception that ended one agent would end them all. If
-the work for a unit raises, or the unit does not settle within a step, it is *set aside* for RETRY_USEC.
+the work for a unit raises, or exceeds UNIT_ROUNDS_MAX or SLICES_MAX, the unit is *set aside* for RETRY_USEC.
 units/set_aside.py then takes the place of its permit. The components that only follow a unit go on, so that
 its dependents still learn whether it is up.
 
@@ -23,7 +23,7 @@ from typing import Final, TypeVar
 from synod.base.errors import ReplicaError
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.outbox import Outbox
 from synod.engine.context.timers import Timers
 
@@ -31,6 +31,12 @@ RETRY_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long a unit is set aside. A defect often depends on a state that passes, and a trial costs little."""
 UNIT_ROUNDS_MAX: Final = 100
 """The most rounds of one step for which a unit may be queued. A unit settles in about three."""
+SLICE_USEC: Final = Usec(50 * USEC_PER_MSEC)
+"""The processor time within a step after which the host calls count_slice(), again and again."""
+SLICES_MAX: Final = 20
+"""The limit on the slices of one confined block: far above any regular work, and below the stop age."""
+REPEATED_SLICES_MAX: Final = 2
+"""The limit for a unit that has reached SLICES_MAX before. Each of its blocks in a step may be endless."""
 FRAMES_MAX: Final = 20
 """How many of the innermost frames the journal gets. A RecursionError has a thousand."""
 
@@ -38,7 +44,7 @@ _ResultT = TypeVar("_ResultT")
 
 
 class UnsettledError(Exception):
-    """A unit has exceeded UNIT_ROUNDS_MAX."""
+    """A unit has exceeded UNIT_ROUNDS_MAX or SLICES_MAX."""
 
 
 def is_confinable(error: BaseException) -> bool:
@@ -63,6 +69,9 @@ class Defects:
         """The simulator raises this, so that a confined defect still fails a run."""
         self._reported: Final[set[str]] = set()
         self._rounds: Final[dict[UnitName, int]] = {}
+        self._blocks: Final[list[Confinement]] = []
+        """The confined blocks that are running, the innermost last."""
+        self._slow: Final[set[UnitName]] = set()
         self._left_out: Final[dict[UnitName, set[Hashable]]] = {}
         """For some of the units that are set aside, the components whose each() leaves them out."""
         self._observers: Final[list[Callable[[Iterable[UnitName]], None]]] = []
@@ -76,11 +85,11 @@ class Defects:
 
         Without a unit only the journal shows the defect, so the caller must have another way to do the work.
         """
-        return Confinement(self, units, "")
+        return Confinement(self, self._blocks, units, "")
 
     def tolerate(self, consequence: str) -> "Confinement":
         """Like confine(), for work that the node can do without. The argument is that of warn()."""
-        return Confinement(self, (), consequence)
+        return Confinement(self, self._blocks, (), consequence)
 
     def warn(self, error: BaseException, consequence: str) -> None:
         """Name a defect in the health until the agent ends. ``consequence`` follows the node's name."""
@@ -134,6 +143,7 @@ class Defects:
     def begin_step(self) -> None:
         """Renew the rounds of all units."""
         self._rounds.clear()
+        self._blocks.clear()  # count_slice() may have raised in the entry or exit of a block
 
     def count_round(self, queued: Iterable[UnitName]) -> list[UnitName]:
         """Return the queued units that have rounds left in this step, and set the others aside."""
@@ -145,6 +155,18 @@ class Defects:
             else:
                 self.blame((unit,), UnsettledError(f"it was queued {rounds} times in one step"))
         return left
+
+    def count_slice(self) -> None:
+        """Raise UnsettledError if the running work for a single unit has had too many slices.
+
+        The engine has no clock, so the host interrupts a long step to call this.
+        """
+        if not self._blocks or len(self._blocks[-1].units) != 1:
+            return
+        (unit,) = self._blocks[-1].units
+        if self._blocks[-1].count_slice() >= (REPEATED_SLICES_MAX if unit in self._slow else SLICES_MAX):
+            self._slow.add(unit)
+            raise UnsettledError("it has taken too much processor time")
 
     def blame(self, units: Collection[UnitName], error: BaseException) -> None:
         """Set units aside because of an error."""
@@ -187,21 +209,31 @@ class Defects:
 class Confinement:
     """The result of ``Defects.confine()``. contextlib's generators would cost four times as much."""
 
-    def __init__(self, defects: Defects, units: tuple[UnitName, ...], consequence: str) -> None:
+    def __init__(
+        self, defects: Defects, blocks: list["Confinement"], units: tuple[UnitName, ...], consequence: str
+    ) -> None:
         self._defects = defects
-        self._units = units
+        self._blocks = blocks
+        self.units: Final = units
+        self._slices = 0
         self._consequence = consequence
 
+    def count_slice(self) -> int:
+        """Count a slice of processor time, and return the number so far."""
+        self._slices += 1
+        return self._slices
+
     def __enter__(self) -> None:
-        pass
+        self._blocks.append(self)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> bool:
+        self._blocks.pop()
         if error is None or not is_confinable(error):
             return False
         if self._consequence:
             self._defects.warn(error, self._consequence)
         else:
-            self._defects.blame(self._units, error)
+            self._defects.blame(self.units, error)
         return True
