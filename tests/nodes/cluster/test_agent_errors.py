@@ -2,12 +2,12 @@
 """The agent's own errors cost no machine, and the node recovers by itself (docs/safety.md, 4.10 to 4.13)."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from itertools import count
 
 import pytest
 
-from harness.cluster import Cluster
+from harness.cluster import NODES, Cluster
 from synod.agent.api.enrollment import PORT_DEFAULT
 from synod.base.exits import ExitStatus
 from tests.nodes.labs import BOTH_RELEASES, FAST_LEASE
@@ -50,6 +50,32 @@ def step(self, *arguments, step=Node.step):
     return step(self, *arguments)
 
 Node.step = step
+main.main()
+"""
+DEFECTIVE_AGENT = """
+from synod.host.priority import share_nice_value
+share_nice_value()
+from synod.agent import main
+from synod.engine.context.outbox import Outbox
+from synod.engine.units.life_cycle import LifeCycle
+from synod.model.state import ClusterState
+
+def apply(self, command, index, apply=ClusterState.apply):
+    change = apply(self, command, index)
+    if getattr(command, "name", "") == "poison":
+        raise KeyError("planted")
+    return change
+
+def advance(self, instance, *rest, advance=LifeCycle.advance):
+    while instance.unit == "endless.service":
+        pass
+    return advance(self, instance, *rest)
+
+def report(self, kind, priority, text, *rest, report=Outbox.report, **more):
+    is_planted = "KeyError: 'planted'" in text or "UnsettledError" in text  # other tracebacks fail the test
+    report(self, kind, priority, text.replace("Traceback", "Planted") if is_planted else text, *rest, **more)
+
+ClusterState.apply, LifeCycle.advance, Outbox.report = apply, advance, report
 main.main()
 """
 
@@ -200,6 +226,34 @@ def test_an_agent_in_a_crash_loop_stops_its_units_and_tries_again(armed: Cluster
         finally:
             armed.ok(NODE, "rm", "/run/defect")
         recovers(armed)
+
+
+def test_an_entry_that_raises_and_an_endless_loop_stop_no_other_unit(armed: Cluster) -> None:
+    service = "[Service]\nExecStart=\nExecStart=/usr/bin/python3 /run/defective.py\n"
+    endless = f"[X-Synod]\nNodes={NODE}\n[Service]\nExecStart=/bin/sleep infinity\n"
+
+    def restart_agents() -> None:
+        for node in NODES:
+            armed.ok(node, "systemctl", "restart", "synod.service")
+            armed.settle()
+
+    before = armed.invocation(NODE, WEB)
+    with armed.units({"endless.service": endless}):
+        with ExitStack() as stack:
+            for node in NODES:
+                armed.lab.write(node, "/run/defective.py", DEFECTIVE_AGENT)
+                stack.enter_context(armed.drop_in(node, "synod.service", service))
+            restart_agents()
+            agents = [armed.agent(node) for node in NODES]
+            assert armed.run("node1", "synodctl", "set-attribute", "node1", "poison", "1").returncode != 0
+            armed.wait(lambda: "KeyError in apply()" in warnings(armed), "the health names the entry")
+            armed.ok("node1", "synodctl", "start", "endless.service")
+            armed.wait(lambda: "'endless.service' aside" in str(armed.status("node3")["alarms"]), "an alarm")
+            assert [armed.agent(node) for node in NODES] == agents
+        restart_agents()  # these would apply the entry, but a snapshot has replaced it
+        armed.wait(lambda: armed.active("endless.service") == [NODE], "the unit starts")
+    armed.ok("node1", "synodctl", "acknowledge", "--all")
+    assert armed.invocation(NODE, WEB) == before
 
 
 LISTENER = """
