@@ -361,6 +361,8 @@ class Node:
                 self._log.post(event)
             case events.UnitObserved() | events.UnitRefreshed() | events.JobDone() | events.SpecsLoaded():
                 self._unit_router.handle(event)
+            case events.UnitsEnded():
+                components.watchdog.forced_stops.note_ended(event)
             case events.LockOpened() | events.LockClosed():
                 components.locks.handle(event)
             case events.SiteReceived() | events.SiteLinkLost():

@@ -270,6 +270,8 @@ class Annotations:
             await self._manager.daemon_reload()
         self._jobs.parts.load(parts, {name for name, unit in units.items() if unit.is_umbrella})
         self._jobs.batch_units = {name for name, unit in units.items() if unit.is_batch}
+        leased = (spec.unit for spec in specs if spec.is_exclusive and spec.unit.endswith(".service"))
+        self._jobs.killer.load({unit for unit in leased if not self._jobs.parts.may_have(unit)}, changed)
         self._is_about_to_watch = False
         self._watched.watch(specs, unusable)
         self._watched.mark_unread(changed)

@@ -10,7 +10,6 @@ Components act through ``NodeView.outbox``, ``NodeView.jobs`` and ``NodeView.tim
 
 from collections.abc import Callable, Collection, Container, Hashable, Iterable, Mapping, Sequence
 from functools import lru_cache
-from itertools import islice
 from typing import Any, Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
@@ -29,14 +28,12 @@ from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.transaction import stopping_cause
-from synod.model.unit_state import LocalUnit, bound_of, hold_of, is_address, mirror_of, pending_of
+from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of
 
 NO_UNIT: Final = UnitName("")
 """The unit name in an alarm that is about a node."""
 EPOCH_NONE: Final = Epoch(0)
 """The epoch of a per-node unit (Instances=all), which needs no grant."""
-ORDERLY_ADDRESSES_MAX: Final = 20
-"""The most addresses that get stop jobs at the end of a lease. Each job takes 50 ms on two processors."""
 
 
 @lru_cache(maxsize=4096)  # each reconciliation asks for several helper units that were never loaded
@@ -127,7 +124,9 @@ class NodeView:
         self.grant_holders: Mapping[NodeName, int] = {}
         self.stop_failed: Mapping[UnitName, None] = {}
         self.enforced_locks: Mapping[int, LockRequest] = {}
-        self.overdue: Mapping[UnitName, None] = {}
+        self.overdue: Mapping[UnitName, Usec] = {}
+        self.awaiting_turn: Mapping[UnitName, None] = {}
+        self.ended: Mapping[UnitName, None] = {}
         self.inert: Mapping[UnitName, None] = {}
         self.unproven: Mapping[UnitName, Usec] = {}
         self.failing_mounts: Mapping[UnitName, None] = {}
@@ -323,9 +322,14 @@ class NodeView:
         """Keep a reference to the mounts, or their owners, whose I/O check gets errors."""
         self.failing_mounts = units
 
-    def share_overdue(self, units: Mapping[UnitName, None]) -> None:
-        """Publish the units that had not stopped at the lease's kill age, and have not stopped since."""
-        self.overdue = units
+    def share_forced_stops(
+        self,
+        awaiting_turn: Mapping[UnitName, None],
+        overdue: Mapping[UnitName, Usec],
+        ended: Mapping[UnitName, None],
+    ) -> None:
+        """Publish the units that get no stop job yet, are being killed, and have ended ahead of PID 1."""
+        self.awaiting_turn, self.overdue, self.ended = awaiting_turn, overdue, ended
 
     # The next two methods belong to deadman.py and agent_stop.py in sites/
 
@@ -729,36 +733,8 @@ class NodeView:
         """
         if self.enforced_locks:
             return True
-        is_live = any(unit not in ignored and not self.is_released(unit) for unit in self._live_exclusive)
+        is_live = any(unit not in ignored for unit in self._live_exclusive)
         return is_live or self._has_exclusive(self.jobs.stale, ignored)
-
-    @property
-    def _ends_many_addresses(self) -> bool:
-        addresses = filter(is_address, self._live if self.must_stop_exclusive else ())
-        return any(islice(addresses, ORDERLY_ADDRESSES_MAX, None))
-
-    @property
-    def awaits_address_reads(self) -> bool:
-        """Whether many addresses must end for the lease, and PID 1 has yet to answer a read of one.
-
-        is_released() needs those reads, and PID 1 answers nothing while it handles hundreds of exits.
-        """
-        return any(map(is_address, self.jobs.stale)) and self._ends_many_addresses
-
-    def skips_stop_job(self, unit: UnitName) -> bool:
-        """Whether an address gets no stop job now, because it is killed at the stop age or is being read."""
-        if not is_address(unit) or unit in self.anchored or not self._ends_many_addresses:
-            return False
-        return self.observed(unit).is_releasable or self.awaits_address_reads
-
-    def is_released(self, unit: UnitName) -> bool:
-        """Whether an address has ended for the lease, although PID 1 has yet to finish its stop.
-
-        No other run can have begun since the state was read, because the gate was closed before.
-        """
-        seen = self.observed(unit)
-        is_current = unit not in self.open_gates and not self.jobs.is_stale(unit)
-        return seen.is_released and not seen.parts and is_current and self.must_stop_exclusive
 
     def _has_exclusive(self, units: Iterable[UnitName], ignored: Container[UnitName]) -> bool:
         return any(unit not in ignored and unit in self.specs and self.is_exclusive(unit) for unit in units)

@@ -51,7 +51,8 @@ class Gates:
             if may_have_ended or self._view.is_state_doubtful:
                 is_open = is_open and self._open.get(unit) == grant.epoch
             if is_open and unit not in self._open:
-                is_open = not self._view.awaits_unfencing and self._mark_in_use(unit)
+                is_barred = self._view.awaits_unfencing or unit in self._view.overdue
+                is_open = not is_barred and self._mark_in_use(unit)
         if not is_open:
             self.close(unit)
             return
@@ -87,7 +88,7 @@ class Gates:
         self._values.pop(unit, None)
         if self._open.pop(unit, None) is not None:
             self._view.outbox.put(RemoveGrant(unit=unit))
-            self._view.jobs.invalidate(unit)
+            self._view.jobs.invalidate(unit, may_wait=unit in self._view.awaiting_turn)
 
 
 class StartLocks:
