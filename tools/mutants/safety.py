@@ -205,6 +205,13 @@ def disarms_after_a_failed_stop_command(patch: Patch) -> None:
     patch.setattr(ForcedStops, "is_reset_needed", False)
 
 
+@breaks("3.24")
+def takes_a_kill_for_the_end(patch: Patch) -> None:
+    """A process may survive SIGKILL, and a unit may have a stop command."""
+    old = "self._overdue.update(dict.fromkeys(new, view.now))"
+    edit(patch, ForcedStops.kill, old, f"{old}; self._ended.update(dict.fromkeys(new))")
+
+
 @breaks("3.10", needs=features.has_two_tiers)
 def renews_for_children_without_a_leader(patch: Patch) -> None:
     reconcile = LeaseBatches.reconcile

@@ -83,10 +83,8 @@ class LocalUnit:
     """The unannotated units that run under this unit's grant (docs/safety.md, 2.6)."""
     failed_part: str = ""
     """For an umbrella unit that is up although none of its parts runs: a part that has failed."""
-    is_releasable: bool = False
-    """For an address that is not down: whether the host can end its run without PID 1."""
-    is_released: bool = False
-    """For an address that is not down: whether its run has ended, and no interface has the address."""
+    is_killable: bool = False
+    """For a unit that is not down: whether the host can end it without PID 1 (docs/safety.md, 3.24)."""
     is_frozen: bool = False
     """Whether ``systemctl freeze`` has suspended the unit's processes. It stays active."""
     is_inert: bool = False

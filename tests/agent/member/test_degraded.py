@@ -18,6 +18,7 @@ from synod.agent.member.degraded import DegradedMode
 from synod.base.errors import RefusedError
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.protocol.effects import KillUnits
 from synod.engine.protocol.events import SpecsLoaded
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles, Grant
@@ -108,7 +109,8 @@ class DeafPid1(Pid1):
     async def stop_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> None:
         pass
 
-    def kill(self, unit: UnitName) -> None:
+    def kill(self, effect: KillUnits) -> None:
+        (unit,) = effect.units
         self.units[unit] = LocalUnit(unit=unit, active="failed", is_stop_incomplete=self.is_stop_incomplete)
 
 
@@ -175,7 +177,7 @@ async def test_the_watchdog_stays_armed_until_a_lock_is_closed(files: GateFiles,
             was_armed.append(self.watchdog.deadline is not None)
             os.close(descriptor)
 
-        def kill(self, unit: UnitName) -> None:
+        def kill(self, effect: KillUnits) -> None:
             pass
 
     degraded_mode, pid1 = stand_by(files, tmp_path, now(), KillingPid1)

@@ -5,7 +5,13 @@ from typing import Any
 
 import pytest
 
-from synod.host.systemd.stop_commands import command_programs, may_freeze, may_kill
+from synod.host.systemd.stop_commands import (
+    command_programs,
+    ends_with_processes,
+    may_freeze,
+    may_kill,
+    stays_behind_gate,
+)
 from synod.host.systemd.unitstate import unit_state
 
 PENDING, SUCCEEDED, FAILED, KILLED = (0, 0), (1, 0), (1, 1), (2, 9)
@@ -136,3 +142,46 @@ def test_only_a_service_that_leaves_nothing_behind_is_frozen(properties, is_froz
 def test_the_programs_of_a_shell_line(line: str, programs: set[str]) -> None:
     start = [["/bin/sh", ["/bin/sh", "-ec", line], False, 0, 0, 0, 0, 0, *SUCCEEDED]]
     assert command_programs({"ExecStart": start}) == programs
+
+
+ADDRESS = {"Id": "synod-address@10.0.0.1-24.service"}
+REMOVAL = [["/bin/sh", ["/bin/sh", "-c", "exec /usr/lib/synod/synod-address stop $1"], False]]
+
+
+@pytest.mark.parametrize(
+    ("properties", "expected"),
+    [
+        (runs("/usr/local/bin/serve"), True),
+        (BROKER, True),
+        (BROKER | {"RemainAfterExit": True}, False),
+        (runs("/usr/local/bin/serve") | {"ExecStop": command(PENDING, "-")}, False),
+        (runs("/usr/bin/sleep 9") | {"ExecStopPost": command(PENDING, "-")}, False),
+        (CONTAINER, False),
+        (ADDRESS | {"ExecStopPost": REMOVAL}, True),
+        (ADDRESS | {"ExecStopPost": REMOVAL, "ExecStop": command(PENDING)}, False),
+        (ADDRESS | {"ExecStopPost": REMOVAL + command(PENDING)}, False),
+    ],
+)
+def test_ends_with_processes(properties: dict[str, Any], expected: bool) -> None:
+    assert ends_with_processes({"Id": "db.service"} | properties) is expected
+
+
+GRANT = "/run/synod/grant/db.service"
+TEST = [["/usr/bin/test", ["/usr/bin/test", "-e", GRANT], False]]
+
+
+@pytest.mark.parametrize(
+    ("properties", "expected"),
+    [
+        ({}, True),
+        ({"Conditions": []}, False),
+        ({"Conditions": [["ConditionPathExists", True, False, GRANT, 1]]}, False),
+        ({"Restart": "always"}, False),
+        ({"Restart": "always", "ExecCondition": TEST}, True),
+        ({"RestartForceExitStatus": [[], [9]]}, False),
+    ],
+)
+def test_stays_behind_gate(properties: dict[str, Any], expected: bool) -> None:
+    condition = ["ConditionPathExists", False, False, GRANT, 1]
+    gated = {"Conditions": [condition], "Restart": "no", "RestartForceExitStatus": [[], []]}
+    assert stays_behind_gate(gated | properties, GRANT) is expected

@@ -6,11 +6,14 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
-from synod.engine.context.view import ORDERLY_ADDRESSES_MAX
+from synod.engine.fencing.forced_stop import TURNS_MAX
+from synod.engine.protocol.requests import StopUnits
 from synod.model.commands import NodeState
+from synod.model.data_reports import Data
 from synod.model.saved_state import SavedExclusiveRun, non_default_fields
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import hold_of
+from synod.sim.machine.bus import BusError
 from synod.sim.machine.unit_files import saved_states_of
 from tests.scenarios.helpers import (
     MSEC,
@@ -26,6 +29,7 @@ from tests.scenarios.helpers import (
     said,
     state,
     state_of,
+    synodctl,
     systemctl,
     u,
     where,
@@ -34,10 +38,11 @@ from tests.scenarios.helpers import (
 DB = on("db", "b", "c", prefer="b:10")
 
 
-def running(*specs: UnitSpec, lease: int = 5 * SEC) -> CheckedWorld:
+def running(*specs: UnitSpec, lease: int = 5 * SEC, data: Data | None = None) -> CheckedWorld:
     world = CheckedWorld(0, "abc", specs)
     for machine in world.machines.values():
         machine.leases = (lease,)
+        machine.data |= {data.unit: data} if data else {}
     world.form()
     world.run(3 * SEC)
     for one in specs:
@@ -82,11 +87,18 @@ def test_what_may_be_left_of_a_unit_means_a_reset(behaviour: dict[str, int]) -> 
     world.run_until(lambda: not world["b"].is_on, "b is reset", 5_200 * MSEC)
 
 
+def process_survives_the_kill() -> None:
+    world = running(DB)
+    behave(world, "db", "b", stop_usec=90 * SEC, linger_usec=90 * SEC)
+    cut_off(world)
+    world.run(10 * SEC)
+
+
 @pytest.mark.parametrize("leak_usec", [0, 90 * SEC])
 def test_an_address_that_is_gone_needs_no_reset_although_pid_1_is_late(leak_usec: int) -> None:
     address = "synod-address@vip"
     world = running(DB, on(address, "b", "c", prefer="b:10"))
-    behave(world, address, "b", stop_usec=20 * SEC, is_end_late=True, leak_usec=leak_usec)
+    behave(world, address, "b", stop_usec=20 * SEC, leak_usec=leak_usec)
     cut_off(world)
     becomes(world, lambda: where(world, address) == "c", "c takes over")
     assert (world["b"].is_on and world["b"].boots == 1) is (leak_usec == 0)
@@ -98,7 +110,7 @@ def test_an_address_that_is_gone_needs_no_reset_although_pid_1_is_late(leak_usec
 def test_such_an_address_runs_again_under_the_watchdog_after_a_renewal(outage_msec: int) -> None:
     address = "synod-address@vip"
     world = running(DB, leased_on(address, "b"))
-    behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
+    behave(world, address, "b", stop_usec=6 * SEC)
     cut_off(world)
     world.run(outage_msec * MSEC)
     world.network.heal_all()
@@ -107,34 +119,99 @@ def test_such_an_address_runs_again_under_the_watchdog_after_a_renewal(outage_ms
     assert not row(world, address).fail_counts
 
 
-@pytest.mark.parametrize("outage_msec", [2300, 2700, 3500, 4500, 30_000])
-def test_many_addresses_end_at_the_stop_age_and_come_back(outage_msec: int) -> None:
-    addresses = [f"synod-address@vip{number}" for number in range(ORDERLY_ADDRESSES_MAX + 1)]
-    world = running(DB, *(leased_on(address, "b") for address in addresses))
-    for address in addresses:
-        behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
+def crowd(services: int, addresses: int) -> list[UnitSpec]:
+    names = [f"s{n}" for n in range(services)] + [f"synod-address@vip{n}" for n in range(addresses)]
+    return [on(name, "b", "c", prefer="b:10") for name in names]
+
+
+def in_use(world: CheckedWorld, specs: list[UnitSpec]) -> int:
+    return sum(world["b"].services.is_in_use(one.unit) for one in specs)
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("count", [1, 30])
+def test_services_and_addresses_end_while_pid_1_stands_still(count: int) -> None:
+    specs = [DB, *crowd(count, count)]
+    world = running(*specs)
+    for one in specs:
+        behave(world, one.unit.removesuffix(".service"), "b", restart_usec=100 * MSEC)
+    world["b"].hang_manager(20 * SEC)
+    cut_off(world)
+    world.run(10 * SEC)
+    assert (world["b"].boots, world["b"].is_on, in_use(world, specs)) == (1, True, 0)
+    assert all("c" in world.active(one.unit) for one in specs)
+    assert synodctl(world, "a", StopUnits(unit=DB.unit, is_waiting=True)).status == 0
+    world.network.heal_all()
+    becomes(world, lambda: state_of(world, "b") is NodeState.ONLINE, "b is back", 60 * SEC)
+    world.run(10 * SEC)
+    assert (world["b"].boots, where(world, "db")) == (1, "")
+    assert not any(row(world, one.unit.removesuffix(".service")).fail_counts for one in specs)
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("case", ["it is starting", "it restarts unseen", "it has a stop command"])
+def test_only_pid_1_can_show_the_end_of_other_services(case: str) -> None:
+    world = running(DB)
+    behave(world, "db", "b", start_usec=60 * SEC, restart_usec=MSEC)
+    if case == "it restarts unseen":
+        world["b"].fail_bus(BusError.NO_REPLY, 20 * SEC)
+    if case == "it has a stop command":
+        behave(world, "db", "b", has_stop_command=True)
+    else:
+        world["b"].services.crash(DB.unit)
+    world.run(500 * MSEC)
+    premise(world["b"].services.is_populated(DB.unit), "db has a process")
+    world["b"].fail_bus(BusError.NO_REPLY, 20 * SEC)
+    world["b"].services.hang()
+    cut_off(world)
+    world.run_until(lambda: not world["b"].is_on, "b is reset", 5_200 * MSEC)
+
+
+@pytest.mark.parametrize("outage_msec", [2300, 2700, 3500, 4100, 4500])
+def test_a_crowd_runs_again_after_a_renewal_while_pid_1_is_behind(outage_msec: int) -> None:
+    specs = [DB, *crowd(40, 20)]
+    world = running(*specs)
+    world["b"].services.hang()
     cut_off(world)
     world.run(outage_msec * MSEC)
-    assert not any(world["b"].services.resources.is_held(u(address)) for address in addresses)
     world.network.heal_all()
+    world.run(3 * SEC)
+    world["b"].services.resume()
     world.run(20 * SEC)
-    assert (world["b"].boots, world["b"].watchdog.is_armed) == (1, True)
-    assert all(where(world, one) == "b" and not row(world, one).fail_counts for one in addresses)
+    assert (world["b"].boots, world["b"].watchdog.is_armed, in_use(world, specs)) == (1, True, len(specs))
+    assert not any(row(world, one.unit.removesuffix(".service")).fail_counts for one in specs)
 
 
-@pytest.mark.parametrize(("stop_msec", "is_db_first"), [(300, True), (1800, False)])
-def test_many_addresses_give_other_units_a_bounded_head_start(stop_msec: int, is_db_first: bool) -> None:
-    addresses = [f"synod-address@vip{number}" for number in range(ORDERLY_ADDRESSES_MAX + 1)]
-    world = running(DB, *(leased_on(address, "b") for address in addresses))
-    behave(world, "db", "b", has_stop_command=True, stop_usec=stop_msec * MSEC)
-    for address in addresses:
-        behave(world, address, "b", stop_usec=6 * SEC, is_end_late=True)
-    is_held = world["b"].services.resources.is_held
+def test_a_crowd_stops_in_order_if_pid_1_keeps_up() -> None:
+    specs = [DB, *crowd(40, 20)]
+    world = running(*specs)
+    for one in specs:
+        behave(world, one.unit.removesuffix(".service"), "b", stop_usec=1500 * MSEC)
     cut_off(world)
-    world.run_until(lambda: not all(is_held(u(one)) for one in addresses), "an address is gone", 30 * SEC)
-    assert world["b"].services.is_populated(u("db")) is not is_db_first
-    world.run(10 * SEC)
-    assert (world["b"].boots, world["b"].is_on, where(world, "db")) == (1, True, "c")
+    world.run(8 * SEC)
+    assert {world["b"].services.show(one.unit).active for one in specs} == {"inactive"}
+    assert not said(world["b"], MessageId.STOP_OVERDUE, "db")
+
+
+def test_a_crowd_leaves_pid_1_and_the_time_to_the_units_that_need_them() -> None:
+    """All jobs queue up. db has data, and role has a stop command."""
+    others = crowd(100, 0)
+    world = running(*others, on("role", "b", "c", prefer="b:10"), DB, data=Data(unit=DB.unit, remote="/srv"))
+    services, lease = world["b"].services, node_of(world, "b").lease
+    behave(world, "role", "b", has_stop_command=True)
+    world["b"].reexecute(MSEC)  # the agent reads the units again
+    world.run(SEC)
+    services.hang()
+    cut_off(world)
+    world.run_until(lambda: bool(services.job_of(u("role"))), "role has its stop job")
+    world.run(500 * MSEC)
+    assert services.job_of(DB.unit) == "stop"
+    assert sum(bool(services.job_of(one.unit)) for one in others) < TURNS_MAX
+    world.run_until(lambda: not in_use(world, others), "the others are killed")
+    assert (lease.age or 0) < lease.timing.kill_at - SEC // 2
+    services.resume()
+    world.run(8 * SEC)
+    assert (world["b"].boots, world["b"].is_on, services.show(DB.unit).active) == (1, True, "inactive")
 
 
 def test_a_stop_command_may_use_the_time_after_the_kill_age() -> None:

@@ -94,6 +94,15 @@ def test_it_waits_for_a_disk_that_returns_errors_but_not_for_ever(errors_sec: in
     assert (len(bed.runs_again()), bed.ends[0], bed.boots) == (1, ("b", end), [1, 1, 1])
 
 
+def test_it_is_frozen_although_pid_1_stands_still() -> None:
+    bed = Bed(mount(), replace(spec("db"), requires=(DATA,), after=(DATA,), colocate_with=(DATA,))).run(DB)
+    machine = bed.world["b"]
+    machine.hang_manager(20 * SEC)
+    bed.world.network.isolate(lambda name: name == "b", NAMES)
+    bed.world.run(15 * SEC)
+    assert (machine.boots, machine.is_on, machine.services.is_inert(DB)) == (1, True, True)
+
+
 def test_the_next_agent_thaws_it() -> None:
     bed = Database()
     bed.cut_all(15)

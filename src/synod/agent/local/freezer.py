@@ -47,7 +47,14 @@ class Freezer:
             if (programs := self._programs(unit, properties)) and programs <= _DEVICE_PROGRAMS:
                 self._inert[unit] = ""
             elif may_freeze(properties):
-                if group := properties["ControlGroup"]:
+                await self.freeze_group(unit, properties["ControlGroup"])
+        return unit in self._inert
+
+    async def freeze_group(self, unit: UnitName, group: str) -> bool:
+        """Like freeze(), for a service that is known to consist of nothing but processes."""
+        with suppress(OSError):
+            if unit not in self._inert:
+                if group:
                     await asyncio.to_thread(cgroup.freeze_processes, group)
                 self._inert[unit] = group
                 spawn(self._sync())

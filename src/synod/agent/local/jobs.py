@@ -11,16 +11,16 @@ from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import replace
 from typing import Final, TypeVar
 
-from synod.agent.local.address_stops import AddressStops
 from synod.agent.local.clock import from_monotonic
 from synod.agent.local.freezer import Freezer
+from synod.agent.local.killer import Killer
 from synod.agent.local.parts import Parts
 from synod.agent.local.timers import read_timer, stamp_timer
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.config.ocf import is_resource, is_role
-from synod.engine.protocol.effects import FollowStop, ReadTimeout, RefreshUnit, RunJob, ThawUnit
+from synod.engine.protocol.effects import FollowStop, KillUnits, ReadTimeout, RefreshUnit, RunJob, ThawUnit
 from synod.engine.protocol.events import (
     Event,
     JobDone,
@@ -29,6 +29,7 @@ from synod.engine.protocol.events import (
     TimeoutRead,
     UnitObserved,
     UnitRefreshed,
+    UnitsEnded,
 )
 from synod.host import in_use
 from synod.host.systemd import stop_origins
@@ -42,7 +43,15 @@ from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state
 from synod.host.systemd.watches import RETRY_SEC
 from synod.loop.tasks import spawn
 from synod.model.stop_origin import StopOrigin
-from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, LocalUnit, subject_of, unclear, with_parts
+from synod.model.unit_state import (
+    AUTO_RESTART,
+    DOWN_STATES,
+    LocalUnit,
+    is_address,
+    subject_of,
+    unclear,
+    with_parts,
+)
 from synod.planner.whatif.downtime import Times
 
 LOCK_HOLDERS: Final = UnitName("synod-lock-holders.service")
@@ -133,7 +142,7 @@ class JobRunner:
         """The units that were reported as unclear, until a later read has been reported."""
         self._killing: dict[UnitName, None] = {}
         self._freezer: Final = Freezer(manager)
-        self._address_stops: Final = AddressStops(manager, self._report_last)
+        self.killer: Final = Killer(manager, self._report_last)
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """The units that are kept loaded, each with an event that is set after the unit's next job."""
 
@@ -167,20 +176,28 @@ class JobRunner:
     async def _read_timer(self, unit: UnitName) -> None:
         self._feed(await read_timer(self._manager, unit))
 
-    def kill(self, unit: UnitName, *, may_freeze: bool = False) -> None:
-        """Execute KillUnit in the background, unless PID 1 has yet to answer the last for this unit."""
-        if not self._address_stops.kill(unit) and unit not in self._killing:
-            self._killing[unit] = None
-            spawn(self._kill(unit, may_freeze=may_freeze))
+    def kill(self, effect: KillUnits) -> None:
+        """Execute KillUnits. What needs PID 1 happens in the background, with one call for each unit."""
+        for unit in effect.units:
+            may_freeze = unit in effect.spared and not is_address(unit)
+            if (may_freeze or not self.killer.kill(unit)) and unit not in self._killing:
+                self._killing[unit] = None
+                spawn(self._kill(unit, may_freeze=may_freeze))
+        if ended := self.killer.ended(effect.units):
+            self._feed(UnitsEnded(units=tuple(ended), at=effect.at))
 
     async def _kill(self, unit: UnitName, *, may_freeze: bool) -> None:
         with contextlib.suppress(SynodError):  # the caller repeats the kill while the unit has processes
-            properties = await self._manager.properties(unit)
-            if may_freeze and await self._freezer.freeze(unit, properties):
+            if may_freeze and await self._freeze(unit):
                 self._report_with_owners(unit)
-            elif may_kill(properties):
+            elif not self.killer.kill(unit) and may_kill(await self._manager.properties(unit)):
                 await self._manager.kill_unit(unit)
         del self._killing[unit]
+
+    async def _freeze(self, unit: UnitName) -> bool:
+        if group := self.killer.seal(unit):
+            return await self._freezer.freeze_group(unit, group)
+        return await self._freezer.freeze(unit, await self._manager.properties(unit))
 
     def thaw(self, effect: ThawUnit) -> None:
         """Execute ThawUnit, and report the unit after this step."""
@@ -238,7 +255,6 @@ class JobRunner:
 
     async def _look(self, effect: RefreshUnit) -> None:
         origin = await self.stop_origin(effect.unit) if effect.with_origin else None
-        await self._address_stops.note(effect.unit)
         unit = await self.read_retrying(effect.unit)
         self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=unit, origin=origin))
 
@@ -344,8 +360,8 @@ class JobRunner:
 
     def _local_unit(self, state: UnitState) -> LocalUnit:
         unit = local_unit(state)
-        if not unit.is_down and self._address_stops.is_releasable(unit.unit):
-            unit = replace(unit, is_releasable=True, is_released=self._address_stops.is_released(unit.unit))
+        if not unit.is_down and self.killer.is_killable(unit.unit):
+            unit = replace(unit, is_killable=True)
         if not unit.is_still and self._freezer.is_inert(state):
             unit = replace(unit, is_inert=True)
         return replace(unit, is_batch=True) if unit.unit in self.batch_units else unit
@@ -432,9 +448,8 @@ class JobRunner:
 
     def seen(self, state: UnitState) -> None:
         """Pass a state change from a signal to the engine."""
+        self.killer.note(state)
         unit = self._local_unit(state)
-        if unit.is_down:
-            self._address_stops.forget(unit.unit)
         self.linger(unit)
         if unit.sub == AUTO_RESTART and not unit.job:
             spawn(self._wake_for_restart(unit.unit))

@@ -44,6 +44,7 @@ from synod.base.usec import USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.departure import LOCK_GRACE_USEC
 from synod.engine.fencing.forced_stop import REPEAT_USEC
 from synod.engine.fencing.watchdog import RESET_USEC
+from synod.engine.protocol.effects import KillUnits
 from synod.engine.protocol.events import Event, SpecsLoaded
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
@@ -267,5 +268,4 @@ class DegradedMode:
     async def _kill_when_overdue(self, units: list[UnitName], reset_at: Callable[[], Usec | None]) -> None:
         while (deadline := reset_at()) is not None:
             await asyncio.sleep(max(deadline - KILL_USEC - now(), REPEAT_USEC) / USEC_PER_SEC)
-            for unit in units:
-                self._jobs.kill(unit)
+            self._jobs.kill(KillUnits(units=tuple(units), at=now()))

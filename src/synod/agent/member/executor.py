@@ -99,8 +99,8 @@ class Executor:
                 self._jobs.run(effect)
             case effects.ReadTimeout():
                 self._jobs.read_timeout(effect)
-            case effects.KillUnit(unit=unit):
-                self._jobs.kill(unit, may_freeze=effect.may_freeze)
+            case effects.KillUnits():
+                self._jobs.kill(effect)
             case effects.ThawUnit():
                 self._jobs.thaw(effect)
             case effects.SendToSite(site=site, data=data):
@@ -176,9 +176,11 @@ class Executor:
                     source=source,
                     tenures=effect.tenures,
                 )
+                self._jobs.killer.unseal(unit)
                 self._gate_files.write_grant(grant)
             case effects.RemoveGrant(unit=unit):
                 self._gate_files.remove_grant(unit)
+                self._jobs.killer.seal(unit)
             case effects.WriteUp(unit=unit):
                 self._gate_files.mark_up(unit)
             case effects.RemoveUp(unit=unit):

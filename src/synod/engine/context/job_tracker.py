@@ -186,13 +186,15 @@ class JobTracker:
 
     # Stale units
 
-    def invalidate(self, unit: UnitName, *, with_origin: bool = False) -> None:
-        """Mark a unit as stale, and request its state from PID 1."""
+    def invalidate(self, unit: UnitName, *, with_origin: bool = False, may_wait: bool = False) -> None:
+        """Mark a unit as stale, and request its state from PID 1. With ``may_wait``, a later call does."""
+        may_wait = may_wait and unit not in self._stale  # somebody may be waiting for that answer
         # Keep with_origin of an unanswered request: the engine waits only for the latest request.
         with_origin = self._with_origin[unit] = with_origin or self._with_origin.get(unit, False)
         self._last_refresh += 1
         self._stale[unit] = self._last_refresh
-        self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit, with_origin=with_origin))
+        if not may_wait:
+            self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit, with_origin=with_origin))
 
     def refreshed(self, request: int) -> None:
         """Note that PID 1 answered a refresh request. A unit that was invalidated again stays stale."""

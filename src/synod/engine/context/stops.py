@@ -53,7 +53,7 @@ class Stops:
             return False  # PID 1 would kill the agent's own reload, and leave the unit failed
         # PID 1 has its own stop jobs, which wait for synod-shutdown.service. So would a job of the agent.
         is_left_to_pid1 = view.is_shutting_down and not view.is_rescuing
-        return not (is_left_to_pid1 or unit in view.stop_failed or view.skips_stop_job(unit))
+        return not (is_left_to_pid1 or unit in view.stop_failed or unit in view.awaiting_turn)
 
     def demand(
         self,

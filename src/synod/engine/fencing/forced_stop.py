@@ -6,8 +6,9 @@ age* is *overdue*: its barrier no longer waits for other nodes, and the host kil
 would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7). freezing.py may
 spare it that, for the first half of the time that is left until the reset.
 
-Many addresses are overdue at once: their stop jobs would keep PID 1 from all other units for too long. Their
-exits alone occupy it for seconds, and only the other units need it. So those units get a head start.
+The host can end a *killable* unit and prove its end without PID 1 (docs/safety.md, 3.24). The others need
+PID 1, so the killable ones must not occupy it: they take *turns* to get their stop jobs. If more of them are
+left than PID 1 could stop until the kill age, those without data are killed earlier.
 
 Invariants:
 
@@ -15,26 +16,32 @@ Invariants:
    control group is empty. The unit may have left a role, an address or a volume behind.
 2. An overdue unit must stop even if the lease is renewed meanwhile. Its end is therefore never taken for a
    failure, and the life cycle starts it again.
+3. A unit counts as *ended* only while it is overdue. Its gate does not open during that time.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_ERROR, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.context.view import NodeView
-from synod.engine.fencing.freezing import Freezing
+from synod.engine.fencing.freezing import Freezing, followed_by
 from synod.engine.fencing.lease import Lease
-from synod.engine.protocol.effects import KillUnit
-from synod.model.unit_state import is_address
+from synod.engine.protocol.effects import KillUnits
+from synod.engine.protocol.events import UnitsEnded
+from synod.model.unit_state import hold_of, holds_data
 
 REPEAT_USEC: Final = Usec(150 * USEC_PER_MSEC)
 """The interval between two kills of a unit: a stop command may have ended, or PID 1 may have run another."""
+TURNS_MAX: Final = 20
+"""The most killable units whose stop jobs PID 1 has yet to begin. Each delays the other units."""
+STOP_USEC: Final = Usec(10 * USEC_PER_MSEC)
+"""The least time that the stop of a unit and its hold costs PID 1."""
 
 
 class ForcedStops:
-    """Follows the units that stop for the lease, and owns ``view.overdue``."""
+    """Follows the units that stop for the lease, and owns the view's tables of them."""
 
     def __init__(
         self,
@@ -51,13 +58,16 @@ class ForcedStops:
         self._stopping: dict[UnitName, None] = {}
         """The exclusive units and their parts that were running at some time since the stop age."""
         self._incomplete: dict[UnitName, None] = {}
-        self._overdue: Final[dict[UnitName, None]] = {}
-        view.share_overdue(self._overdue)
+        self._killable: dict[UnitName, bool] = {}
+        """The units that were killable at the stop age, and whether each may be killed early."""
+        self._awaiting_turn: Final[dict[UnitName, None]] = {}
+        self._turns: list[UnitName] = []
+        self._overdue: Final[dict[UnitName, Usec]] = {}
+        """Each unit with the time of its first kill."""
+        self._ended: Final[dict[UnitName, None]] = {}
+        view.share_forced_stops(self._awaiting_turn, self._overdue, self._ended)
         self.freezing: Final = Freezing(view)
         self._repeat_at = Usec(0)
-        self._awaited_address_reads = False
-        self._end_addresses_by: Usec | None = None
-        """Set while many addresses wait for the stop jobs of other units."""
 
     @property
     def is_reset_needed(self) -> bool:
@@ -67,9 +77,12 @@ class ForcedStops:
     @property
     def deadline(self) -> Usec | None:
         """When the units that are left are killed next."""
-        if not self._stopping or not self._left() or (kill_at := self.kill_at) is None:
+        if not any(map(self._is_left, self._stopping)) or (kill_at := self.kill_at) is None:
             return None
-        return self._end_addresses_by or max(kill_at, self._repeat_at)
+        # The exits occupy PID 1 for seconds, so the units that need it get the first half of the time.
+        timing = self._lease.timing
+        lead = (timing.kill_at - timing.stop_at) // 2 if len(self._killable) > TURNS_MAX else 0
+        return max(Usec(kill_at - lead), self._repeat_at)
 
     @property
     def kill_at(self) -> Usec | None:
@@ -77,45 +90,90 @@ class ForcedStops:
         timing, reset_at = self._lease.timing, self._reset_at()
         return None if reset_at is None else Usec(reset_at - (timing.lease - timing.spare - timing.kill_at))
 
-    def _left(self) -> list[UnitName]:
+    def _is_left(self, unit: UnitName) -> bool:
+        may_run = unit in self._view.live_units or (
+            unit in self._killable and self._view.jobs.is_stale(unit)
+        )
+        return may_run and unit not in self._ended
+
+    def line_up(self) -> None:
+        """Queue the killable units. Call this when ``must_stop_exclusive`` changes, before a gate closes."""
         view = self._view
-        return [unit for unit in self._stopping if unit in view.live_units and not view.is_released(unit)]
+        leased = (unit for unit in self._granted() if unit in view.open_gates and unit not in view.anchored)
+        units = [unit for unit in leased if view.must_stop_exclusive and view.observed(unit).is_killable]
+        self._killable = {unit: not self._has_data(unit) for unit in units}
+        # The barrier of a provider stops all its dependents, whether or not it is their turn.
+        units.sort(key=lambda unit: (self._killable[unit], bool(view.state.edges.needed_by.get(unit))))
+        self._awaiting_turn.update(dict.fromkeys(units))
+
+    def _has_data(self, unit: UnitName) -> bool:
+        """Whether a unit may have writes that only an orderly stop saves."""
+        view = self._view
+        reports = view.row(unit).data.values()
+        is_known = any(one.local or one.remote or one.shared for one in reports)
+        return is_known or any(map(holds_data, followed_by(view, unit)))
+
+    def _give_turns(self) -> None:
+        view, waiting = self._view, self._awaiting_turn
+        held = (unit for unit in self._turns if view.observed(hold_of(unit)).active == "active")
+        self._turns = list(filter(view.jobs.is_being_stopped, held))
+        free = max(TURNS_MAX - len(self._turns), 0) if view.must_stop_exclusive else len(waiting)
+        for unit in dict.fromkeys([*list(waiting)[:free], *filter(waiting.__contains__, view.lapsed)]):
+            del waiting[unit]
+            self._turns.append(unit)
+            view.outbox.enqueue([unit])
+            if view.jobs.is_stale(unit):
+                view.jobs.invalidate(unit)
 
     def tick(self) -> None:
         """Kill the units that are left."""
-        view = self._view
-        if self._end_addresses_by is not None:
-            self._end_addresses()
-            return
+        view, kill_at = self._view, self.kill_at or Usec(0)
         self._repeat_at = Usec(view.now + REPEAT_USEC)
-        left, is_early = self._left(), 2 * view.now < (self.kill_at or 0) + (self._reset_at() or 0)
-        spared = set(self.freezing.choose(left) if is_early else ())
-        for unit in left:
-            self.kill(unit, may_freeze=unit in spared)
+        left = list(filter(self._is_left, self._stopping))
+        if view.now >= kill_at:
+            is_early = 2 * view.now < kill_at + (self._reset_at() or 0)
+            self.kill(left, spared=frozenset(self.freezing.choose(left) if is_early else ()))
+            return
+        self._repeat_at = min(self._repeat_at, kill_at)
+        early = [unit for unit in left if self._killable.get(unit)]
+        surplus = {unit for unit in early if view.observed(unit).active == "active"}
+        is_hopeless = view.now + (len(surplus) - TURNS_MAX) * STOP_USEC >= kill_at
+        self.kill([unit for unit in early if unit in self._overdue or (is_hopeless and unit in surplus)])
 
-    def kill(self, unit: UnitName, *, may_freeze: bool = False) -> None:
-        """Kill a unit at the kill age of this node's lease or of a ticket lease."""
+    def kill(self, units: Sequence[UnitName], *, spared: frozenset[UnitName] = frozenset()) -> None:
+        """Kill units at the end of this node's lease or of a ticket lease, or freeze the ``spared`` ones."""
         view = self._view
-        view.outbox.put(KillUnit(unit=unit, may_freeze=may_freeze))
-        if unit not in self._overdue and unit not in view.stop_failed:
-            self._overdue[unit] = None
+        if units:
+            view.outbox.put(KillUnits(units=tuple(units), at=view.now, spared=spared))
+        new = [unit for unit in units if unit not in self._overdue and unit not in view.stop_failed]
+        self._overdue.update(dict.fromkeys(new, view.now))
+        for unit in new[:TURNS_MAX]:
             action = "killing its processes, unless it has a stop command that must succeed"
-            if may_freeze:
+            if unit in spared:
                 action = "freezing it if possible, because the disks are reserved"
             text = f"'{unit}' has not stopped, and the lease is about to end: {action}."
             view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text, unit)
+        if len(new) > TURNS_MAX:
+            text = f"{len(new) - TURNS_MAX} more units have not stopped, and are ended in the same way."
+            view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text)
+
+    def note_ended(self, event: UnitsEnded) -> None:
+        """Take the kernel's word, unless this node yields: only the reset gives it a working PID 1."""
+        view = self._view
+        for unit in () if view.is_yielding else event.units:
+            is_current = unit in self._overdue and self._overdue[unit] <= event.at
+            if is_current and unit not in view.open_gates and not view.observed(unit).parts:
+                self._ended[unit] = None
 
     def reconcile(self) -> None:
         """Compare the units with their observed states. Call this before the watchdog is reconciled."""
         view = self._view
         for unit in [unit for unit in self._overdue if self._is_over(unit)]:
             del self._overdue[unit]
+            self._ended.pop(unit, None)
             view.outbox.enqueue([unit])
-        awaited, self._awaited_address_reads = self._awaited_address_reads, view.awaits_address_reads
-        if awaited and not self._awaited_address_reads and self._end_addresses_by is None:
-            self._end_addresses_by = Usec((view.now + (self.kill_at or view.now)) // 2)
-        if self._end_addresses_by is not None and not self._is_other_unit_stopping():
-            self._end_addresses()
+        if self._awaiting_turn:
+            self._give_turns()
         self.freezing.reconcile(self._stopping)
         if not view.must_stop_exclusive:
             self._stopping.clear()
@@ -145,28 +203,10 @@ class ForcedStops:
         cause = self._view.jobs.cause_of_stop(unit)
         return cause is not None and cause not in self._view.anchored
 
-    def _is_other_unit_stopping(self) -> bool:
-        """Whether a unit other than an address has a stop job for the lease."""
-        view = self._view
-        others = (unit for unit in self._stopping if not is_address(unit))
-        return view.must_stop_exclusive and any(map(view.jobs.is_being_stopped, others))
-
-    def _end_addresses(self) -> None:
-        """Kill the addresses that get no stop job, and let the life cycle stop the others."""
-        view = self._view
-        self._end_addresses_by = None
-        addresses = [unit for unit in self._stopping if is_address(unit)]
-        killed = [unit for unit in addresses if view.skips_stop_job(unit) and unit not in self._overdue]
-        for unit in killed:
-            self._overdue[unit] = None
-            view.outbox.put(KillUnit(unit=unit))
-        if killed:
-            text = f"The lease is about to end: removing {len(killed)} addresses at once."
-            view.outbox.report(MessageId.STOP_OVERDUE, PRIORITY_WARNING, text)
-        view.outbox.enqueue(addresses)
-
     def _is_over(self, unit: UnitName) -> bool:
         """Whether an overdue unit has survived its stop job, or has ended and no job result is due."""
-        view, seen = self._view, self._view.observed(unit)
-        is_result_pending = view.jobs.is_being_started(unit) and not seen.job
-        return unit in view.stop_failed or (seen.is_still and not is_result_pending)
+        view = self._view
+        if unit in view.live_units or (unit in self._killable and view.jobs.is_stale(unit)):
+            return unit in view.stop_failed
+        is_result_pending = view.jobs.is_being_started(unit) and not view.observed(unit).job
+        return unit in view.stop_failed or not is_result_pending

@@ -81,7 +81,9 @@ class Freezing:
             has_ended = (one.is_still or one.has_only_parts) and not one.remains
             return has_ended or one.is_inert or (is_mount(one.unit) and self._is_reserved(unit))
 
-        is_closed = unit not in view.open_gates and not view.jobs.is_stale(unit)
+        # These two are inert whatever PID 1 has done since the last read, but a part may have started.
+        is_timeless = not seen.parts and (seen.is_inert or (is_mount(unit) and self._is_reserved(unit)))
+        is_closed = unit not in view.open_gates and (is_timeless or not view.jobs.is_stale(unit))
         return is_closed and all(map(cannot_act, (seen, *seen.parts)))
 
     def _end_freeze(self, unit: UnitName) -> None:
@@ -110,7 +112,14 @@ class Freezing:
 
     def _has_failing_disk(self, unit: UnitName) -> bool:
         """Whether a unit, or one that it follows, has a mount that returns errors."""
-        view, followed = self._view, [unit]
-        for spec in map(view.spec, followed):
-            followed += [name for name in spec.colocate_with if name not in followed] if spec else []
-        return any(name in view.failing_mounts for name in followed)
+        return any(name in self._view.failing_mounts for name in followed_by(self._view, unit))
+
+
+def followed_by(view: NodeView, unit: UnitName) -> list[UnitName]:
+    """List a unit, and those that it follows by ColocateWith=, directly or through others."""
+    followed, known = [unit], {unit}
+    for name in followed:
+        spec = view.spec(name)
+        followed += [other for other in spec.colocate_with if other not in known] if spec else []
+        known.update(spec.colocate_with if spec else ())
+    return followed

@@ -62,7 +62,7 @@ class ExclusiveUnits(Protocol):
 
     @property
     def may_run_leased(self) -> bool:
-        """Whether an exclusive unit that is neither anchored nor inert may be running here."""
+        """Whether an exclusive unit that is not anchored, inert or ended may be running here."""
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed a gate without being observed yet."""
@@ -215,6 +215,7 @@ class WatchdogControl:
         if was_expiring != view.is_lease_expiring:
             view.outbox.enqueue([unit for unit, spec in view.specs.items() if spec.stops_without_quorum])
         if LeaseState.EXPIRING_MUST_STOP in (before, state):
+            self.forced_stops.line_up()
             view.outbox.enqueue([*view.specs, *view.state.rows])
         elif LeaseState.VALID in (before, state):  # a granted unit may wait for a valid lease
             view.outbox.enqueue(self._units.granted())

@@ -107,15 +107,18 @@ class ReadTimeout:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KillUnit:
-    """Send SIGKILL to a service's processes, unless a stop command that must succeed is running or to come.
+class KillUnits:
+    """Kill the processes of services, unless a stop command that must succeed is running or to come.
 
-    No event follows: the engine observes the unit, and repeats the effect until the unit has stopped.
+    UnitsEnded follows for those whose end the kernel proves already. The engine repeats the effect until it
+    has that event for a unit, or observes its stop.
     """
 
-    unit: UnitName
-    may_freeze: bool = False
-    """Whether to make the unit inert instead, if that is possible (``LocalUnit.is_inert``)."""
+    units: tuple[UnitName, ...]
+    at: Usec
+    """The time of the step."""
+    spared: frozenset[UnitName] = frozenset()
+    """Those to make inert instead, if that is possible (``LocalUnit.is_inert``)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -459,7 +462,7 @@ Effect = (
     | CloseStream
     | PublishFact
     | RunJob
-    | KillUnit
+    | KillUnits
     | ThawUnit
     | ResetFailedUnit
     | Prepare

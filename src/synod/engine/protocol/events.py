@@ -165,6 +165,15 @@ class UnitRefreshed:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class UnitsEnded:
+    """Nothing is left of these units, and PID 1 cannot start them before their gates open."""
+
+    units: tuple[UnitName, ...]
+    at: Usec
+    """That of the KillUnits effect which has found this."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StopFollowed:
     """The wait of a FollowStop effect has ended."""
 
@@ -547,6 +556,7 @@ Event = (
     | MembershipRefused
     | Batch
     | ForeignAddresses
+    | UnitsEnded
 )
 
 

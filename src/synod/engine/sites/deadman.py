@@ -67,9 +67,7 @@ class Deadman:
         view = self._view
         self._repeat_at = Usec(view.now + REPEAT_USEC)
         for seen in [view.observed(unit) for unit, at in self._deadlines.items() if at.kill_at <= view.now]:
-            for one in [seen, *seen.parts]:
-                if one.unit in view.live_units:
-                    self._forced_stops.kill(one.unit)
+            self._forced_stops.kill([one.unit for one in (seen, *seen.parts) if one.unit in view.live_units])
 
     def note(self, units: dict[UnitName, None]) -> None:
         """Follow the changed units that have a ticket. Call this before acting on any of them."""

@@ -471,9 +471,10 @@ class GrantPermit:
 
     @property
     def may_run_leased(self) -> bool:
-        """Like ``may_run_any``, without the anchored and the inert units."""
+        """Like ``may_run_any``, without the anchored units, the inert ones and those that have ended."""
         view = self._view
-        return self._may_run_other_than({*view.anchored, *view.inert} if view.inert else view.anchored)
+        harmless = {*view.anchored, *view.inert, *view.ended} if view.inert or view.ended else view.anchored
+        return self._may_run_other_than(harmless)
 
     def _may_run_other_than(self, ignored: Container[UnitName]) -> bool:
         if any(epoch != EPOCH_NONE and unit not in ignored for unit, epoch in self._view.open_gates.items()):
@@ -484,8 +485,7 @@ class GrantPermit:
     def _may_be_running(self, unit: UnitName) -> bool:
         view = self._view
         is_unread = unit not in view.specs and unit not in view.observed_units
-        has_ended = view.observed(unit).is_still or view.is_released(unit)
-        return is_unread or not has_ended or view.jobs.is_stale(unit)
+        return is_unread or not view.observed(unit).is_still or view.jobs.is_stale(unit)
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed a gate without being observed yet."""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A unit's control group: whether it has processes, which ends the proof of a stop, and their freeze.
+"""A unit's control group: whether it has processes, which ends the proof of a stop; their kill or freeze.
 
 The kernel's files are read directly, because a unit can be ``failed`` while a process is still alive. Both
 the unified and the hybrid hierarchy are supported. The latter is systemd's own version 1 hierarchy, with or
@@ -56,6 +56,21 @@ def is_frozen(control_group: str, root: Path = CGROUP_ROOT) -> bool:
     except OSError:
         return False
     return "frozen 1" in (events or "").splitlines()
+
+
+def can_kill(control_group: str, pid: int, root: Path = CGROUP_ROOT) -> bool:
+    """Return whether kill_processes() would reach a process. That needs version 2, and Linux 5.14.
+
+    PAMName= moves the main process of a service to another group. Raises OSError.
+    """
+    lines = (_read(f"/proc/{pid}/cgroup") or "").splitlines()
+    is_inside = bool(control_group) and any(f"{line}/".startswith(f"0::{control_group}/") for line in lines)
+    return is_inside and os.access(_unified(control_group, root) / "cgroup.kill", os.W_OK)
+
+
+def kill_processes(control_group: str, root: Path = CGROUP_ROOT) -> None:
+    """Send SIGKILL to the processes of a group and its descendants, whoever owns them. Raises OSError."""
+    (_unified(control_group, root) / "cgroup.kill").write_bytes(b"1")
 
 
 def freeze_processes(control_group: str, root: Path = CGROUP_ROOT) -> None:
@@ -126,7 +141,7 @@ def holds_process(group: Path | str) -> bool:
 
 def _read(path: str) -> str | None:
     try:
-        return read_bytes(path).decode("ascii")
+        return read_bytes(path).decode("ascii", "replace")
     except OSError as error:
         if error.errno in _GONE:
             return None

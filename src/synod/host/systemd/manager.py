@@ -202,11 +202,19 @@ class Manager:
         stripped: Mapping[str, Any] = plain(await self._properties(path_of(unit)))
         return stripped
 
-    async def main_pid_and_stop_commands(self, unit: UnitName) -> tuple[int, list[str]]:
-        """Return a service's main pid or 0, and the command lines of ExecStop= and ExecStopPost=."""
-        keys = ("MainPID", "ExecStop", "ExecStopPost")
-        pid, *stops = await asyncio.gather(*(self._property(path_of(unit), SERVICE, key) for key in keys))
-        return int(pid), [" ".join(argv) for commands in stops for _, argv, *_ in commands]
+    async def service_properties(self, unit: UnitName) -> Mapping[str, Any]:
+        """Return what stop_commands.py needs of a service, but not in one snapshot.
+
+        For properties(), PID 1 would also search all unit directories.
+        """
+        path, keys = path_of(unit), ("Requires", "BindsTo", "Conditions")
+        found: dict[str, Any] = plain(await self._properties(path, SERVICE))
+        return found | {"Id": unit} | {key: await self._property(path, UNIT, key) for key in keys}
+
+    async def is_running_as(self, unit: UnitName, pid: int) -> bool:
+        """Whether a service has completed its start, and afterwards still has this main process."""
+        is_running = await self._property(path_of(unit), UNIT, "SubState") == "running"
+        return bool(is_running and await self._property(path_of(unit), SERVICE, "MainPID") == pid)
 
     async def active_exit(self, unit: UnitName) -> int:
         """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""
@@ -507,10 +515,15 @@ class Manager:
             timeout_usec=timeout_usec,
         )
 
-    async def _properties(self, path: str) -> Mapping[str, Any]:
+    async def _properties(self, path: str, interface: str = "") -> Mapping[str, Any]:
         # The empty interface stands for all: one snapshot of Unit and of the type's own properties.
         reply = await self._bus.call(
-            destination=NAME, path=path, interface=PROPERTIES, member="GetAll", signature="s", body=("",)
+            destination=NAME,
+            path=path,
+            interface=PROPERTIES,
+            member="GetAll",
+            signature="s",
+            body=(interface,),
         )
         properties: Mapping[str, Any] = reply.body[0]
         return properties

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from synod.host.systemd.shim import plain
+from synod.model.unit_state import is_address
 
 CLD_EXITED: Final = 1
 
@@ -42,6 +43,24 @@ def may_freeze(properties: Mapping[str, Any]) -> bool:
     """Whether a kill would end a service, and PID 1 will run nothing else that it needs."""
     is_starting = plain(properties["ActiveState"]) == "activating"
     return may_kill(properties) and not (is_starting or _commands(properties, "ExecStopPost"))
+
+
+def ends_with_processes(properties: Mapping[str, Any]) -> bool:
+    """Whether a service needs no stop command, and has none that could do harm after a takeover."""
+    stops, posts = _commands(properties, "ExecStop"), _commands(properties, "ExecStopPost")
+    if is_address(plain(properties["Id"])):  # its own command only repeats the removal
+        return not stops and len(posts) == 1 and "/synod-address stop " in " ".join(posts[0][1])
+    if posts or _runs_container(properties):
+        return False
+    return not stops or (_starts_only_a_daemon(properties) and not _has_state(properties))
+
+
+def stays_behind_gate(properties: Mapping[str, Any], grant_file: str) -> bool:
+    """Whether no start of a service, not even by Restart=, passes while this file is missing."""
+    conditions = (tuple(one[:4]) for one in plain(properties["Conditions"]))
+    comes_back = plain(properties["Restart"]) != "no" or any(plain(properties["RestartForceExitStatus"]))
+    is_tested = any(grant_file in argv for _, argv, *_ in _commands(properties, "ExecCondition"))
+    return ("ConditionPathExists", False, False, grant_file) in conditions and (is_tested or not comes_back)
 
 
 def command_programs(properties: Mapping[str, Any]) -> set[str]:

@@ -421,8 +421,8 @@ class Agent:
                 self.bus.run(effect)
             case effects.ReadTimeout():
                 self.bus.read_timeout(effect)
-            case effects.KillUnit(unit=unit):
-                self.bus.kill(unit, may_freeze=effect.may_freeze)
+            case effects.KillUnits():
+                self.bus.kill(effect)
             case effects.ThawUnit():
                 machine.services.thaw(effect.unit, kills=effect.kills)
             case effects.SendToSite():
@@ -533,10 +533,12 @@ class Agent:
         run = self.machine.run
         match effect:
             case effects.WriteGrant(unit=unit, epoch=epoch):
+                self.bus.unseal(unit)
                 run[GRANT + unit] = epoch
                 self.machine.opened(unit)
             case effects.RemoveGrant(unit=unit):
                 run.pop(GRANT + unit, None)
+                self.bus.seal(unit)
             case effects.WriteUp(unit=unit):
                 run[UP + unit] = 0
             case effects.RemoveUp(unit=unit):

@@ -10,6 +10,7 @@ the agent reads all units again. BusError lists the other ways in which a call c
 from collections.abc import Callable
 from dataclasses import replace
 from enum import Enum
+from functools import partial
 from typing import Final, Protocol
 
 from synod.base.ids import UnitName
@@ -24,6 +25,7 @@ from synod.model.unit_state import (
     Tally,
     bound_of,
     hold_of,
+    is_address,
     may_have_disk,
     mirror_of,
     pending_of,
@@ -116,6 +118,9 @@ class Bus:
         """The last reported state of each unit; None if its next state is to be reported in any case."""
         self._watched: dict[UnitName, None] = {}
         self._tallies: dict[UnitName, Tally] = {}
+        self._runs: dict[UnitName, int] = {}
+        """The number of each unit's last run that was read as killable (agent.local.killer)."""
+        self._sealed: dict[UnitName, None] = {}
         self._is_reading = False
         self._retried: dict[UnitName | None, None] = {}
         """The units that are read again after an error; None stands for the annotations."""
@@ -276,6 +281,8 @@ class Bus:
         tally, known = self._tally(unit), self._with_remains(unit)
         if parts := self._host.files.parts.get(unit):
             known = with_parts(known, tuple(map(self._with_remains, parts)), is_umbrella=True)
+        if not known.is_down and (unit in self._sealed or known.sub == "running") and self._is_plain(unit):
+            known = replace(known, is_killable=True)
         if tally.restarts:
             known = replace(known, restarts=tally.restarts)
         tally.read(known.active)
@@ -303,6 +310,8 @@ class Bus:
     def _note(self, known: LocalUnit) -> LocalUnit:
         """Record a state as reported, and return it with the tally, which alone triggers no report."""
         self._told[known.unit] = known
+        if known.is_killable and known.sub == "running":
+            self._runs[known.unit] = self._host.services.runs(known.unit)
         self._put_off.pop(known.unit, None)
         tally = self._tally(known.unit)
         if known.parts:
@@ -379,10 +388,52 @@ class Bus:
         )
         self._later(0, lambda: None if self._is_out else self.hear(event))
 
-    def kill(self, unit: UnitName, *, may_freeze: bool) -> None:
-        """Request the kill of a unit."""
+    def _is_plain(self, unit: UnitName) -> bool:
+        """Whether a unit is an exclusive service whose end needs nothing from PID 1."""
+        spec = self._host.specs.get(unit)
+        if spec is None or not spec.is_exclusive or self._host.files.parts.get(unit):
+            return False
+        found = self._host.services.behaviour(unit)
+        return unit.endswith(".service") and not (
+            found.has_stop_command or found.needs_teardown or found.stuck
+        )
+
+    def unseal(self, unit: UnitName) -> None:
+        """Note that a unit's gate opens."""
+        self._sealed.pop(unit, None)
+
+    def seal(self, unit: UnitName) -> bool:
+        """Return whether the run that was read has been alive behind the unit's closed gate."""
         services = self._host.services
-        self._request(lambda: None if may_freeze and services.freeze(unit) else services.kill(unit))
+        is_alive = self._runs.get(unit) == services.runs(unit) and services.has_main_process(unit)
+        if not self._is_plain(unit):
+            self.unseal(unit)
+        elif is_alive and GRANT + unit not in self._host.run:
+            self._sealed[unit] = None
+        return unit in self._sealed
+
+    def kill(self, effect: effects.KillUnits) -> None:
+        """Kill or freeze the sealed units at once, and the others through PID 1."""
+        services = self._host.services
+
+        def end(unit: UnitName) -> None:
+            if not (unit in effect.spared and not is_address(unit) and services.freeze(unit)):
+                services.kill(unit)
+
+        # The kernel needs a moment, so only a later effect finds the end.
+        sealed = dict.fromkeys(filter(self.seal, effect.units))
+        if ended := tuple(unit for unit in sealed if not services.is_in_use(unit)):
+            self._later(0, lambda: self._feed(events.UnitsEnded(units=ended, at=effect.at)))
+        for unit in effect.units:
+            if unit in sealed:
+                self._later(0, partial(self._end_sealed, unit, end))
+            else:
+                self._request(partial(end, unit))
+
+    def _end_sealed(self, unit: UnitName, end: Callable[[UnitName], None]) -> None:
+        end(unit)
+        if self._host.services.is_inert(unit) and (told := self._told.get(unit)) and not told.is_inert:
+            self.hear(events.UnitObserved(unit=self._note(replace(told, is_inert=True))))
 
     def reset_failed(self, unit: UnitName) -> None:
         """Request the reset of a unit's failed state."""

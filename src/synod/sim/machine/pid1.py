@@ -12,7 +12,15 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.model.stop_origin import OriginKind, StopOrigin
-from synod.model.unit_state import DOWN_STATES, SHUTDOWN, LocalUnit, is_checked, is_mount, ocf_stop_of
+from synod.model.unit_state import (
+    DOWN_STATES,
+    SHUTDOWN,
+    LocalUnit,
+    is_address,
+    is_checked,
+    is_mount,
+    ocf_stop_of,
+)
 from synod.sim.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import (
     Job,
@@ -66,8 +74,6 @@ class ServiceManager:
                 unit=unit, load=load, is_batch=unit in self._behaviours and self._behaviours[unit].is_brief
             )
         shown = known.show(self.job_of(unit))
-        if known.behaviour.is_end_late and not shown.is_down:
-            shown = replace(shown, is_releasable=True, is_released=not self.resources.is_held(unit))
         return replace(shown, load="masked") if unit in self._files.masked else shown
 
     def is_active(self, unit: UnitName) -> bool:
@@ -252,22 +258,40 @@ class ServiceManager:
             self._transact({mount: "stop"}, StopOrigin(kind=OriginKind.ENDED, source=device))
         self._settle()
 
+    def has_main_process(self, unit: UnitName) -> bool:
+        """Whether the main process of a unit's last run is alive."""
+        known = self._units.get(unit)
+        return known is not None and known.is_populated and known.has_invocation_link
+
     def kill(self, unit: UnitName) -> None:
-        """Kill a service that consists of nothing but processes. A lingering process does not end."""
-        known = self._unit(unit)
-        is_running = known.is_populated and known.active not in DOWN_STATES and known.sub != "auto-restart"
-        if is_running and known.behaviour.is_end_late:
-            self._end_processes(unit)
-            self.resources.ended(unit, known.behaviour, has_failed=False)
-            if known.active == "active":
-                self._move(unit, "deactivating", "stop-post")
-                self._later(unit, known.behaviour.stop_usec, lambda: self._stopped(unit))
-            self._settle()
-        elif is_running and not (
-            known.behaviour.has_stop_command or known.behaviour.stuck or is_mount(unit)
+        """Kill a service that consists of nothing but processes. A lingering process does not end.
+
+        The kernel does that at once, and PID 1 notices it when it is awake.
+        """
+        known, run = self._unit(unit), self.runs(unit)
+        behaviour = known.behaviour
+        if (
+            not self.has_main_process(unit)
+            or behaviour.has_stop_command
+            or behaviour.stuck
+            or is_mount(unit)
         ):
-            self._fail(unit)
+            return
+        self._end_processes(unit)
+        if is_address(unit):
+            self.resources.ended(unit, behaviour, has_failed=False)
+
+        def notice() -> None:
+            if known.runs != run or not known.has_invocation_link or self._is_dead:
+                return
+            if not is_address(unit) or known.active == "activating":
+                self._fail(unit)
+            elif known.active == "active":
+                self._move(unit, "deactivating", "stop-post")
+                self._later(unit, behaviour.stop_usec, lambda: self._stopped(unit))
             self._settle()
+
+        self.when_awake(notice)
 
     def freeze(self, unit: UnitName) -> bool:
         """Make a service inert, if that is possible, and return whether it is."""

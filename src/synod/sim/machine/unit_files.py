@@ -88,8 +88,6 @@ class Behaviour:
     """Whether it only makes a block device appear, like a volume group."""
     leak_usec: int = 0
     """For a mount or an address: how long its resource outlives the unit, as with a container's volume."""
-    is_end_late: bool = False
-    """For an address: whether a kill ends its process, but PID 1 still needs all of ``stop_usec``."""
     is_holder_killable: bool = True
     """Whether synod-mount-users@ can end what keeps the file system of a mount alive."""
     holder_usec: int = 0
