@@ -13,6 +13,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import CheckResult, StartCheck
 from synod.engine.dependencies.stop_cause import StopCauses
 from synod.engine.fencing.failure_detector import FailureDetector
+from synod.engine.fencing.lockspaces import FrozenLockspaces
 from synod.engine.fencing.switch_off import SwitchOff, Verdict
 from synod.engine.fencing.unresponsive import UnresponsiveManager
 from synod.engine.floating.contacts import Contacts
@@ -75,6 +76,11 @@ def fences_no_lost_node(patch: Patch) -> None:
 def fences_without_the_waits(patch: Patch) -> None:
     patch.setattr(SwitchOff, "_has_failed", lambda self, row, is_partner: True)
     patch.setattr(SwitchOff, "_not_before", lambda self, name, answer: answer.at)
+
+
+def fences_members_that_block_nobody(patch: Patch) -> None:
+    """No seed has a lockspace, so only a scenario catches this."""
+    edit(patch, FrozenLockspaces._follow, "if members - self._members(lock, row.since):", "if True:")
 
 
 @breaks("takeover")

@@ -5,6 +5,7 @@ The checker looks at the machines and the network. It asks a node only for its v
 parents. A fencing is excused by a fault of that machine, of one of its links, or of a possible parent. A
 shutdown, a restart of an agent and the failure of a unit are no faults of a machine. A reset is also excused
 if the machine did not take part, or if the voters that were healthy and took part were no majority.
+A machine without its agent has a fault once it keeps a lockspace frozen.
 """
 
 from collections.abc import Mapping
@@ -50,6 +51,7 @@ class HealthyChecker(Checker):
         self._off_at: dict[NodeName, int] = {}
         self._requested: dict[NodeName, None] = {}
         self._agent_seen_at: dict[NodeName, int] = {}
+        self._stepped_at: dict[NodeName, int] = {}
         self._parentless_since: dict[NodeName, int] = {}
         self._orphan_at: dict[NodeName, int] = {}
 
@@ -59,6 +61,7 @@ class HealthyChecker(Checker):
 
     def stepped(self, machine: Machine, effects: tuple[effects.Effect, ...]) -> None:
         """Look at the world, unless the last look was a moment ago."""
+        self._stepped_at[machine.name] = self._clock.now
         if self._looked_at + LOOK_USEC <= self._clock.now:
             self._look()
 
@@ -112,8 +115,27 @@ class HealthyChecker(Checker):
         """Raise ViolationError if a device switches a healthy machine off."""
         self._look()
         name = machine.name
-        if not self._is_recent(name, self._faulty_at, self._off_at) and name not in self._requested:
+        is_due = name in self._requested or self._freezes_others(machine)
+        if not self._is_recent(name, self._faulty_at, self._off_at) and not is_due:
             raise ViolationError(f"I10 healthy: {name} is switched off, although it has not failed")
+
+    def _freezes_others(self, machine: Machine) -> bool:
+        """Whether a machine's lockspace has lost a member since its agent ended, and still has another."""
+        since = self._stepped_at.get(machine.name, 0)
+        for own in machine.locks.alive.values() if machine.agent is None else ():
+            request = own.lock.request
+            others = (
+                one for other in self._machines.values() if other is not machine for one in other.locks.all
+            )
+            members = [one for one in others if one.lock.request.name == request.name]
+            ends = [one.ended_at for one in members if one.granted_at is not None and one.granted_at < since]
+            if (
+                request.path.startswith("/sys/kernel/dlm/")
+                and None in ends
+                and any((at or 0) > since for at in ends)
+            ):
+                return True
+        return False
 
     def fired(self, machine: Machine) -> None:
         """Raise ViolationError if a watchdog resets a healthy machine whose units do not ask for that."""

@@ -9,6 +9,7 @@ Start reading at lease.py, and then watchdog.py. The rules are in docs/safety.md
 - pause: confirms that a pause has disarmed the watchdog; the replies to ``pause`` and ``resume``.
 - failure_detector, fence: declare a node lost, and prove that it runs nothing.
 - switch_off, fence_need: whether a fence device may switch a node off now, and whether anything needs that.
+- lockspaces: the unattended nodes that keep a GFS2 frozen.
 - two_node: which of two voters continues when they lose their connection.
 - manual: ``synodctl fence``, for which the leader tries each device once.
 - unresponsive: a node whose PID 1 does not answer declares itself lost.

@@ -32,6 +32,7 @@ from synod.engine.context.view import NodeView
 from synod.engine.fencing.failure_detector import RESET_USEC, FailureDetector
 from synod.engine.fencing.fence import RETRY_USEC, DeviceAnswer, Fencing
 from synod.engine.fencing.fence_need import is_back, is_device_needed
+from synod.engine.fencing.lockspaces import FrozenLockspaces
 from synod.engine.fencing.two_node import TieBreak, wait_for_partner
 from synod.model.commands import NodeState
 from synod.model.rows import NodeRow
@@ -62,6 +63,7 @@ class SwitchOff:
         self._detector = detector
         self._tiebreak = tiebreak
         self._fencing = fencing
+        self._lockspaces: Final = FrozenLockspaces(view)
         self._is_booting: Final = view.is_booting
         self._has_booted = view.is_booting
         """Whether this agent has started during a boot, or is the first to register that boot."""
@@ -77,6 +79,7 @@ class SwitchOff:
         elif self._registered_at is None and (own := view.state.nodes.get(view.me)) is not None:
             self._has_booted = self._is_booting or not own.is_same_boot(view.boot)
         self._fencing.withdraw_needless()
+        self._lockspaces.reconcile()
         before, self._watched = self._watched, {}
         for name in dict.fromkeys([*self._detector.missing, *([partner] if partner else ())]):
             row = view.state.nodes.get(name)
@@ -128,9 +131,9 @@ class SwitchOff:
         view = self._view
         is_own = row.name == view.me and not row.has_copy  # a leader that hangs transfers the leadership
         is_early = row.state is NodeState.ONLINE and view.state.is_child(row.name)
-        return not (is_own or is_early or self._fencing.is_proposed(row.name)) and is_device_needed(
-            view, row
-        )
+        if is_own or is_early or self._fencing.is_proposed(row.name):
+            return False
+        return is_device_needed(view, row) or self._lockspaces.is_blocker(row.name)
 
     def _has_failed(self, row: NodeRow, *, is_partner: bool) -> bool:
         """Whether a node has had its waits. A pair has no majority that could declare it lost."""
