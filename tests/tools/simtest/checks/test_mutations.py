@@ -6,6 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from mutants.liveness import (
+    fences_members_that_block_nobody,
     fences_without_the_waits,
     gives_turns_back_unused,
     keeps_the_watchdog_in_a_pause,
@@ -45,6 +46,7 @@ from mutants.safety import (
     starts_before_any_unordered_provider,
     starts_beside_what_conflicts,
     syncs_nothing,
+    takes_a_kill_for_the_end,
     takes_any_instance_for_enough,
     takes_every_stop_for_a_request,
     takes_providers_for_up,
@@ -59,6 +61,8 @@ from synod.base.usec import Usec
 from synod.engine.protocol.requests import StopUnits
 from synod.model.commands import Desired
 from tests.scenarios.cluster.test_lag import grant_arrives_before_its_end
+from tests.scenarios.fencing.test_forced_stops import process_survives_the_kill
+from tests.scenarios.fencing.test_lockspaces import member_stays_without_its_agent
 from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, systemctl, u, where
 from tests.tools.simtest.checks.scenarios import (
     Patch,
@@ -156,8 +160,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.sweep(keep=0), pytest.mark.usefixtur
         (keeps_the_watchdog_in_a_pause, holder_is_cut_off_in_a_pause, "pause: "),
         (keeps_the_watchdog_when_the_quorum_ends, all_but_the_holder_shut_down, "departure: "),
         (disarms_after_a_failed_stop_command, stop_command_fails_on_a_node_that_is_cut_off, "I2 watchdog"),
+        (takes_a_kill_for_the_end, process_survives_the_kill, "I[12] "),
         (renews_for_children_without_a_leader, parent_and_child_are_cut_off, "lease: no leader"),
         (fences_without_the_waits, agent_restarts_while_another_node_hangs, "I10 healthy"),
+        (fences_members_that_block_nobody, member_stays_without_its_agent, "I10 healthy"),
         (forgets_an_instance_that_runs, late_reports_about_an_instance, "I2 grant"),
         (leaves_the_data_behind, power_loss_of_the_node_with_the_data, "I12 data"),
         (uses_grants_that_it_has_given_up, grant_arrives_before_its_end, "I2 grant"),
