@@ -137,10 +137,15 @@ def test_behind_a_frozen_message_bus_a_crash_is_recovered(frozen: Cluster) -> No
     frozen.ok("node1", "synodctl", "reset-failed")
 
 
-def test_behind_a_frozen_message_bus_a_lost_lease_still_resets_the_node(frozen: Cluster) -> None:
+def test_behind_a_frozen_message_bus_a_lost_lease_still_ends_the_unit(frozen: Cluster) -> None:
+    """It takes a reset if the bus froze before the agent had read the main process of web."""
+
+    def has_ended() -> bool:
+        return not frozen.lab.is_on("node2") or frozen.run("node2", "pgrep", "-x", "sleep").returncode == 1
+
     for other in ("node1", "node3"):
         frozen.lab.cut("node2", other)
-    frozen.wait(lambda: not frozen.lab.is_on("node2"), "it is reset", timeout=LEASE_SEC + 1)
+    frozen.wait(has_ended, "web has ended", timeout=LEASE_SEC + 1)
 
 
 def test_a_pid_1_that_seldom_looks_up_keeps_its_node(running: Cluster) -> None:
