@@ -26,7 +26,6 @@ def test_these_names_are_what_units_and_the_generator_use():
         "watchdog_ticket_deadline": "/run/synod/watchdog-ticket-deadline",
         "watchdog_deadline": "/run/synod/watchdog-deadline",
         "monitor_socket": "/run/synod-monitor/monitor.sock",
-        "clone_stub_program": "/usr/lib/synod/synod-clone-stub",
         "stub_program": "/usr/lib/synod/synod-stub",
         "watchdog_heartbeat": "/run/synod/watchdog-heartbeat",
         "last_generated": "/run/synod/generated",

@@ -237,12 +237,11 @@ def test_a_client_that_is_no_stub_gets_one_line(checks, line):
     wait(lambda: checks.runs("runs"))
 
 
-@pytest.mark.parametrize("stub", [STUB, STUB.with_name("synod-clone-stub")], ids=lambda path: path.name)
-def test_the_stub_is_strict_perl(stub):
+def test_the_stub_is_strict_perl():
     done = subprocess.run(
-        ("perl", "-Mstrict", "-wc", stub), env={}, capture_output=True, text=True, check=False
+        ("perl", "-Mstrict", "-wc", STUB), env={}, capture_output=True, text=True, check=False
     )
-    assert done.stderr == f"{stub} syntax OK\n"
+    assert done.stderr == f"{STUB} syntax OK\n"
 
 
 def test_a_starting_unit_is_checked_at_once_and_fails_only_at_its_limit(checks):

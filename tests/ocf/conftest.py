@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.monitor.processes import MonitorProcess
-from tests.paths import ROOT, SRC
+from tests.paths import ROOT
 
 UNIT = "synod-ocf@r.service"
 WAIT_SEC = 30
@@ -30,19 +30,26 @@ class Host:
         shutil.copy(ROOT / "units/synod-ocf@.service", root / "usr/lib/systemd/system")
         for name in ("usr/lib/ocf/lib", "usr/lib/ocf/resource.d/heartbeat"):
             (root / name).symlink_to(f"/{name}")
-        (programs := root / "usr/lib/synod").mkdir()
-        for name in ("synod-stub", "synod-clone-stub"):
-            (programs / name).symlink_to(ROOT / "libexec" / name)
-        (programs / "synod-ocf").write_text(
-            f"#!{sys.executable} -BS\nimport sys\nsys.path.append({str(SRC)!r})\n"
-            "from synod.ocf.main import main\nsys.exit(main())\n"
-        )
-        (programs / "synod-ocf").chmod(0o755)
+        (root / "usr/lib/synod").mkdir()
+        self.install(ROOT)
         self.monitor = MonitorProcess(root)
         self.manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.manager.bind("")
         self.manager.settimeout(WAIT_SEC)
         self.children: list[subprocess.Popen[str]] = []
+
+    def install(self, tree: Path, python: str = sys.executable) -> None:
+        """Replace the programs by those of a source tree."""
+        programs = self.root / "usr/lib/synod"
+        for old in programs.glob("synod-*"):
+            old.unlink()
+        for stub in tree.glob("libexec/synod-*stub"):
+            (programs / stub.name).symlink_to(stub)
+        (programs / "synod-ocf").write_text(
+            f"#!{python} -BS\nimport sys\nsys.path.append({str(tree / 'src')!r})\n"
+            "from synod.ocf.main import main\nsys.exit(main())\n"
+        )
+        (programs / "synod-ocf").chmod(0o755)
 
     def configure(self, agent: str, *lines: str) -> None:
         self.dropin.write_text("\n".join(("[X-OCF]", f"Agent=ocf:{agent}", *lines, "")))

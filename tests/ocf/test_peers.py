@@ -46,9 +46,6 @@ class Clone:
 
     def feed(self, node, event):
         self.now += 1
-        if (resting := self.machines[node].rest()) and self.random.random() < 0.5:
-            self.machines[node] = machine_of(node)
-            assert not self.machines[node].step(resting[0], self.now)
         for effect in self.machines[node].step(event, self.now):
             match effect:
                 case Run():

@@ -332,11 +332,6 @@ class Paths:
         return self.root / "usr/lib/synod/synod-stub"
 
     @property
-    def clone_stub_program(self) -> Path:
-        """The main process of a started OCF resource with roles or notifications."""
-        return self.root / "usr/lib/synod/synod-clone-stub"
-
-    @property
     def monitor_socket(self) -> Path:
         """Where synod-monitor.service(8) listens for stubs."""
         return self.root / "run/synod-monitor/monitor.sock"

@@ -93,10 +93,6 @@ class Actions:
         self._killed.append(self._pid)
         self._close()
 
-    def disown(self) -> None:
-        """Forget the killed actions after a fork, because they are children of the other process."""
-        self._killed = []
-
     def _close(self) -> None:
         if self.pidfd is not None:
             os.close(self.pidfd)

@@ -27,8 +27,6 @@ class AgentLink:
         self._report = Report()
         self._view = view
         self._taken: View | None = None
-        self.lines = (b"", b"")
-        """The last request, and the last line of its reply."""
         self.deadline: Usec | None = None
         """When take_view() connects again."""
 
@@ -50,7 +48,6 @@ class AgentLink:
         request = encode_request(
             "ocf-report", {"resource": split_name(self._unit).instance, "report": asdict(report)}
         )
-        self.lines = (request, b"")
         try:
             self._connection = Connection(request, 0, str(self._path))
         except OSError:
@@ -64,7 +61,6 @@ class AgentLink:
             try:
                 if lines := self._connection.receive():
                     self._view = parse_view(json.loads(lines[-1]))
-                    self.lines = (self.lines[0], lines[-1])
             except BlockingIOError:
                 pass
             except (OSError, KeyError):  # the final reply of a degraded agent is no view

@@ -188,29 +188,6 @@ class Lifecycle:
             self._effects.insert(0, self._peers.assign_serial(now))
         return tuple(self._effects)
 
-    def rest(self) -> tuple[Rest, Run] | None:
-        """Return the state and the recurring monitor, if only that monitor is due until the next event.
-
-        An instance without an agent or a quorum does not rest, because its demotion may soon be urgent.
-        """
-        report, view, code = self._peers.report, self._peers.view, self._last_monitor
-        role = Role.PROMOTED if self._should_be_promoted else Role.UNPROMOTED
-        is_healthy = report.role is role and not report.has_failed and code in _HEALTHY[role]
-        is_committed = view is not None and view.is_current and view.serial == report.serial
-        if self.state is not State.IDLE or self._requests or code is None or not is_healthy:
-            return None
-        if self._has_peers and not is_committed:
-            return None
-        rest = Rest(
-            report=report,
-            view=view,
-            shown=self._shown,
-            code=code,
-            monitored_at=self._monitored_at,
-            interval_usec=self._interval_usec,
-        )
-        return rest, self._completed(self._monitor())
-
     @property
     def _role(self) -> Role:
         return self._peers.report.role
@@ -269,9 +246,7 @@ class Lifecycle:
     def _wake(self, rest: Rest) -> None:
         self._peers.report, self._peers.view = rest.report, rest.view
         self._should_be_promoted = rest.report.role is Role.PROMOTED
-        self._shown, self._last_monitor = rest.shown, rest.code
-        # The monitors keep their rhythm, so that frequent events cannot put them off for ever.
-        self._monitored_at = Usec(self._now - (self._now - rest.monitored_at) % (rest.interval_usec or 1))
+        self._monitored_at, self._last_monitor = self._now, rest.code
         self._go(Input.DONE)
         if rest.result is not None:
             self._go(Input.MONITOR)

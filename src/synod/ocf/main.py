@@ -6,7 +6,7 @@ Usage:
     synod-ocf finish UNIT SAVED OUTPUT WRITER
                             stop the resource of a stub that has no monitor; the numbers are its descriptors
     synod-ocf wake UNIT SAVED OUTPUT WRITER LISTENER REST STOP [STATUS ERRNO REASON]
-                            continue for synod-clone-stub, perhaps with the end of its monitor action
+                            continue for a stub of version 0.2.0, perhaps with the end of its monitor action
     synod-ocf reload UNIT   have the runner reload the resource
     synod-ocf stop UNIT     stop a resource that its runner has left behind
     synod-ocf repeat UNIT   repeat the failed stop of a resource, and the failed demotion of its role
@@ -14,6 +14,7 @@ Usage:
     synod-ocf demote ROLE   have the runner demote it
 """
 
+import json
 import os
 import select
 import signal
@@ -24,12 +25,22 @@ from typing import Final
 from synod.base.errors import ConfigError
 from synod.base.exits import ExitStatus
 from synod.base.ids import is_unit_name
+from synod.base.ocf import parse_report, parse_view
 from synod.config.ocf import is_resource, is_role, role_of
 from synod.early.standard_streams import ensure_standard_streams
 from synod.host.paths import Paths
-from synod.ocf import handover, requests, rest, saved
-from synod.ocf.actions import log
-from synod.ocf.protocol import GENERIC_ERROR, NOT_CONFIGURED, NOT_INSTALLED, SUCCESS, Exit, Request
+from synod.ocf import handover, requests, saved
+from synod.ocf.actions import log, not_executed
+from synod.ocf.protocol import (
+    GENERIC_ERROR,
+    NOT_CONFIGURED,
+    NOT_INSTALLED,
+    SUCCESS,
+    Exit,
+    Finished,
+    Request,
+    Rest,
+)
 from synod.ocf.runner import TERMINATING, Runner, show
 
 USAGE: Final = "usage: synod-ocf run|reload|stop|repeat|promote|demote UNIT; see synod-ocf@.service(8)"
@@ -109,10 +120,22 @@ def _finish(unit: str, paths: Paths, terminated: int) -> int:
 
 
 def _wake(unit: str, paths: Paths, terminated: int) -> int:
+    """Take over a resource with roles or notifications that version 0.2.0 has started, until its stop.
+
+    Its main process is a stub, which starts this runner at the first event, and passes on its exit status.
+    """
     resource, (output, writer, listener, file, stop) = _inherit(unit, paths, sys.argv[3:9])
-    state = rest.read(file, resource, sys.argv[9:])
-    runner = Runner(unit, resource, paths, terminated, (output, writer), is_managed=state.view is not None)
-    return _end(runner.wake(state, listener, file, stop), unit, paths)
+    data = json.loads(os.pread(file, os.fstat(file).st_size, 0).partition(b"\0")[0])
+    view, result = data["view"] and parse_view(data["view"]), None
+    if ended := sys.argv[9:]:
+        status, errno, reason = ended
+        code = os.waitstatus_to_exitcode(int(status)) if status else None
+        text = os.fsencode(reason).decode(errors="replace").strip()
+        result = not_executed(resource, os.strerror(int(errno))) if errno else Finished(code, text)
+    state = Rest(report=parse_report(data["report"]), view=view, code=data["code"], result=result)
+    runner = Runner(unit, resource, paths, terminated, (output, writer), is_managed=view is not None)
+    os.ftruncate(file, 0)  # else the stub would start another runner from this state, which is soon outdated
+    return _end(runner.wake(state, listener, stop), unit, paths)
 
 
 def _repeat(unit: str, paths: Paths, terminated: int) -> int:
@@ -129,9 +152,7 @@ def _repeat(unit: str, paths: Paths, terminated: int) -> int:
     return SUCCESS
 
 
-def _end(end: Exit | None, unit: str, paths: Paths) -> int:
-    if end is None:
-        return SUCCESS
+def _end(end: Exit, unit: str, paths: Paths) -> int:
     paths.resource_socket(unit).unlink(missing_ok=True)
     if end.is_stopped:
         paths.resource_saved(unit).unlink(missing_ok=True)

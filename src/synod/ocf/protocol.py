@@ -114,17 +114,14 @@ class Exit:
 
 @dataclass(frozen=True, kw_only=True)
 class Rest:
-    """All that a machine knows of a healthy instance without work. As a first event, it continues there."""
+    """A first event: continue with a healthy instance that version 0.2.0 has left to its stub."""
 
     report: Report
     view: View | None
     """None outside of a cluster."""
-    shown: Status
     code: int
     """The exit code of the last monitor."""
-    monitored_at: Usec
-    interval_usec: Usec | None
-    result: Finished | None = None
+    result: Finished | None
     """The end of a later monitor, if that had another code."""
 
 

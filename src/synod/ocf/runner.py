@@ -6,9 +6,7 @@ and receives "ok" or the problem.
 
 A resource without roles and notifications has no state but that it runs. After its start, the runner
 therefore executes libexec/synod-stub, and monitor/ocf.py drives the rest of the life cycle.
-
-For any other resource, the runner executes libexec/synod-clone-stub, and continues as the child of that. It
-exits when it has had no work for a while, and the stub starts another for the next event; see rest.py.
+The runner of any other resource stays, so that no change of a role depends on the monitor.
 """
 
 import os
@@ -22,15 +20,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from synod.base.ocf import Report, View
+from synod.base.ocf import Report
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.early.notify import notify
-from synod.early.system_calls import memfd_create
 from synod.host.paths import Paths
-from synod.ocf import handover, rest
+from synod.ocf import handover
 from synod.ocf.actions import KILL_SEC, Actions, log, not_executed
 from synod.ocf.agent_link import AgentLink
 from synod.ocf.machine import JOIN_USEC, Lifecycle, State
+from synod.ocf.monitor_link import MonitorLink
 from synod.ocf.protocol import (
     Effect,
     Event,
@@ -53,8 +51,6 @@ TERMINATING: Final = (signal.SIGTERM, signal.SIGINT)
 _STUB_VARIABLES: Final = ("NOTIFY_SOCKET", "JOURNAL_STREAM", "SYNOD_ROOT")
 _PEER_SEC: Final = 1
 """How long a client may take to send. A stop of the resource waits meanwhile."""
-_REST_USEC: Final = 2 * USEC_PER_SEC
-"""How long the runner of a clone stays without work. An operation brings several events in a row."""
 _MARGIN_USEC: Final = (KILL_SEC + 4) * USEC_PER_SEC
 """systemd waits this much longer than an action may take, so that the runner can handle the timeout."""
 
@@ -144,17 +140,15 @@ class Runner:
             clone_max=saved.clone_max,
         )
         self._agent = AgentLink(paths.agent_socket, unit)
+        self._monitor = MonitorLink(paths.monitor_socket)
         self._actions = Actions(saved, pipe)
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._clients: list[tuple[Request, socket.socket]] = []
-        self._rest_file: int | None = None
-        self._rest_at = 0
 
-    def wake(self, state: Rest, listener: int, rest_file: int, stop: int) -> Exit | None:
-        """Like run(), for a child of synod-clone-stub. The numbers are descriptors from _fork_stub()."""
-        os.ftruncate(rest_file, 0)
+    def wake(self, state: Rest, listener: int, stop: int) -> Exit:
+        """Like run(), for a child of the stub of version 0.2.0, which closes ``stop`` at SIGTERM."""
         self._listener.close()
-        self._listener, self._rest_file = socket.socket(fileno=listener), rest_file
+        self._listener = socket.socket(fileno=listener)
         self._terminated.append(stop)
         if state.view is None:
             return self.run(state)
@@ -166,15 +160,13 @@ class Runner:
         view = agent.take_view(_now())
         return self.run(replace(state, view=view))
 
-    def run(self, first: Request | Rest) -> Exit | None:
-        """Begin with START, ADOPT or STOP. Return the last effect, or None for a rest. Raises OSError."""
+    def run(self, first: Request | Rest) -> Exit:
+        """Begin with START, ADOPT or STOP. Return the last effect. Raises OSError."""
         event: Event | None = first
-        with self._listener, closing(self._agent):
+        with self._listener, closing(self._agent), closing(self._monitor):
             while True:
                 event = event or self._wait()
                 effects = self._machine.step(event, _now())
-                if isinstance(event, View | Rest) or extension_of(self._machine, _now()):
-                    self._rest_at = _now() + _REST_USEC
                 event = None
                 for effect in effects:
                     if isinstance(effect, Exit):
@@ -182,28 +174,17 @@ class Runner:
                     event = self._execute(effect) or event
                 if extension := extension_of(self._machine, _now()):
                     notify(extension)
-                if self._rest():
-                    return None
-
-    def _rest(self) -> bool:
-        """Leave the resource to the stub, if the time has come."""
-        if self._rest_file is None or _now() < self._rest_at or not (state := self._machine.rest()):
-            return False
-        try:
-            rest.write(self._rest_file, self._saved, *state, self._agent.lines, _now())
-        except OSError:
-            self._rest_at = _now() + _REST_USEC
-            return False
-        return True
 
     def _wait(self) -> Event:
-        actions, agent = self._actions, self._agent
+        actions, agent, monitor = self._actions, self._agent, self._monitor
         if view := agent.take_view(_now()):
             return view
         listener = self._listener.fileno() if self._listener.getsockname() else None
-        watched = (actions.output, actions.pidfd, *self._terminated, listener, agent.descriptor)
-        rest_at = self._rest_at if self._rest_file is not None and self._machine.rest() else None
-        deadlines = (self._machine.deadline, agent.deadline, rest_at)
+        if listener is not None:  # the resource has started
+            monitor.stay_connected(_now())
+        links = (agent.descriptor, monitor.descriptor)
+        watched = (actions.output, actions.pidfd, *self._terminated, listener, *links)
+        deadlines = (self._machine.deadline, agent.deadline, monitor.deadline)
         deadline = min((one for one in deadlines if one is not None), default=None)
         timeout = None if deadline is None else max(deadline - _now(), 0) / USEC_PER_SEC
         ready = select.select([one for one in watched if one is not None], [], [], timeout)[0]
@@ -244,8 +225,9 @@ class Runner:
                     Path(address).unlink(missing_ok=True)
                     self._listener.bind(address)
                 self._listener.listen()
-                if not self._become_stub():
-                    notify("READY=1")
+                if self._terminated and not (self._saved.is_promotable or self._saved.notifies):
+                    self._become_stub()
+                notify("READY=1")
             case Status(is_lasting=False):
                 log(line_of(self._saved, effect))
             case Status():
@@ -258,10 +240,8 @@ class Runner:
                 self._reply(request, reply_of(self._saved, effect))
         return None
 
-    def _become_stub(self) -> bool:
-        """Make a stub the main process. Return True in its child, or False if this runner has to stay."""
-        if not self._terminated:
-            return False
+    def _become_stub(self) -> None:
+        """Execute the stub, which reports the readiness. Return only if this runner has to stay."""
         actions = self._actions
         environment = {name: os.environ[name] for name in _STUB_VARIABLES if name in os.environ}
         environment["SYNOD_SECRETS"] = "\n".join(actions.secrets)
@@ -272,11 +252,7 @@ class Runner:
             # The stub keeps the file open, so that it can stop the resource even if somebody removes it.
             with self._paths.resource_saved(self._unit).open("rb") as file:
                 descriptors = (file.fileno(), actions.output, actions.writer, self._listener.fileno())
-                if select.select(self._terminated, [], [], 0)[0]:
-                    pass
-                elif self._saved.is_promotable or self._saved.notifies:
-                    self._fork_stub(descriptors, environment)
-                else:
+                if not select.select(self._terminated, [], [], 0)[0]:
                     _execute_with(
                         [str(self._paths.stub_program), "ocf", self._unit], descriptors, environment
                     )
@@ -284,25 +260,6 @@ class Runner:
             log(f"The runner stays, because it cannot execute its stub: {error}")
         for number, handler in handlers.items():
             signal.signal(number, handler)
-        return self._rest_file is not None
-
-    def _fork_stub(self, descriptors: tuple[int, ...], environment: dict[str, str]) -> None:
-        """Execute synod-clone-stub, and return in a child. Raises OSError, and then leaves no child."""
-        rest_file, (stop, stop_writer), (executed, executing) = memfd_create("rest"), os.pipe(), os.pipe()
-        if child := os.fork():
-            argv = [str(self._paths.clone_stub_program), "ocf", self._unit, str(child)]
-            try:
-                _execute_with(argv, (*descriptors, rest_file, stop, stop_writer), environment)
-            finally:
-                os.kill(child, signal.SIGKILL)
-                os.waitpid(child, 0)
-        os.close(executing)
-        os.read(executed, 1)  # the exec closes the other end
-        os.close(executed)
-        os.close(stop_writer)
-        self._actions.disown()
-        self._rest_file, self._rest_at = rest_file, _now() + _REST_USEC
-        self._terminated.append(stop)
 
     def _begin(self, run: Run) -> Finished | None:
         try:

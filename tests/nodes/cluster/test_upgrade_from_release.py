@@ -18,18 +18,30 @@ stop) rm -f /tmp/flag ;;
 monitor) test -e /tmp/flag || exit 7 ;;
 esac
 """
+ROLES_AGENT = """#!/bin/sh
+case $1 in
+meta-data) echo '<resource-agent name="Roles"><parameters/><actions/></resource-agent>' ;;
+start) echo 0 >/tmp/roles && crm_master -l reboot -v 1 ;;
+promote) echo 8 >/tmp/roles ;;
+demote) echo 0 >/tmp/roles ;;
+stop) rm -f /tmp/roles ;;
+monitor) test -e /tmp/roles || exit 7; crm_master -l reboot -v 1 && exit "$(cat /tmp/roles)" ;;
+esac
+"""
 PLACE = "[X-Synod]\nNodes=node1 node2\nPrefer=node1:100\n"
 SLEEP = "[Service]\nExecStart=/bin/sleep infinity\n"
 ADDRESS, RESOURCE = "synod-address@10.77.0.131-24.service", "synod-ocf@flag.service"
+CLONE, PROMOTED = "synod-ocf@roles.service", "synod-ocf-promoted@roles.service"
 PROBES = {
     "role.service": "test -e /tmp/role",
     "mnt-data.mount": "grep -q /mnt/data /proc/mounts",
     ADDRESS: "ip -o address | grep -q 10.77.0.131/",
     RESOURCE: "test -e /tmp/flag",
+    PROMOTED: "grep -qs 8 /tmp/roles",
 }
 """The units that leave something behind unless their stop works, each with the command that finds it."""
 FRAIL = "frail.service"
-STEADY = (*PROBES, "each.service", "floating.service", "user.service")
+STEADY = (*PROBES, CLONE, "each.service", "floating.service", "user.service")
 NEEDS = f"{ADDRESS} {RESOURCE} each.service"
 UNITS = {
     "role.service": f"{PLACE}[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/touch /tmp/role\n"
@@ -37,6 +49,9 @@ UNITS = {
     "mnt-data.mount": f"{PLACE}[Mount]\nWhat=data\nType=tmpfs\nWhere=/mnt/data\n",
     f"{ADDRESS}.d/test.conf": PLACE,
     f"{RESOURCE}.d/test.conf": f"{PLACE}[X-OCF]\nAgent=ocf:test:Flag\nMonitorIntervalSec=1\n",
+    f"{CLONE}.d/test.conf": "[X-Synod]\nInstances=all\n[X-OCF]\nAgent=ocf:test:Roles\nPromotable=yes\n"
+    "Notify=yes\nMonitorIntervalSec=1\n",
+    f"{PROMOTED}.d/test.conf": PLACE,
     "each.service": f"[X-Synod]\nInstances=all\nHealthCheck=true\nHealthCheckIntervalSec=1\n{SLEEP}",
     "floating.service": f"[X-Synod]\nAllowOverlap=yes\nPrefer=node2:100\n{SLEEP}",
     "user.service": f"[X-Synod]\nPrefer=node3:100\nRequires={NEEDS}\nAfter={NEEDS}\n{SLEEP}",
@@ -51,7 +66,8 @@ def invocations(cluster: Cluster) -> dict[str, str]:
 
 def test_no_unit_restarts_and_the_mixed_cluster_fails_over(new_lab: Cluster) -> None:
     cluster = new_lab
-    cluster.everywhere("install", "-D", "/dev/stdin", "/usr/lib/ocf/resource.d/test/Flag", stdin=AGENT)
+    for name, text in (("Flag", AGENT), ("Roles", ROLES_AGENT)):
+        cluster.everywhere("install", "-D", "/dev/stdin", f"/usr/lib/ocf/resource.d/test/{name}", stdin=text)
     join_all(cluster, is_fast=False)
     cluster.write_units(UNITS)
     cluster.wait_reported((*STEADY, FRAIL))

@@ -78,17 +78,6 @@ def actions(nodes: Cluster) -> list[tuple[str, str]]:
     return [(name, "".join(sorted(numbers))) for name, numbers in steps]
 
 
-def wait_for_rest(nodes: Cluster, unit: str, *where: str) -> None:
-    """Wait until the kernel shows no Python in the unit, by default on all nodes."""
-    script = f"""for pid in $(cat /sys/fs/cgroup$(systemctl show -P ControlGroup {unit})/cgroup.procs)
-    do readlink /proc/$pid/exe || true; done"""
-
-    def is_resting(node: str) -> bool:
-        return "perl" in (programs := shell(nodes, node, script)) and "python" not in programs
-
-    nodes.wait(lambda: all(map(is_resting, where or NODES)), f"{unit} has no Python", poll=0.5)
-
-
 @pytest.fixture
 def started(nodes: Cluster) -> Iterator[None]:
     """Start the clone. node3 has the highest score, and the slowest start."""
@@ -108,7 +97,6 @@ class TestStateful:
     def test_a_switchover_notifies_all_instances_in_order(self, nodes: Cluster) -> None:
         nodes.everywhere("systemctl", "restart", "synod.service")
         nodes.settle()
-        wait_for_rest(nodes, BASE)
         nodes.ok("node1", "synodctl", "move", "--wait", ROLE, "node1")
         assert actions(nodes) == [
             ("pre-demote", "123"),
@@ -118,7 +106,6 @@ class TestStateful:
             ("promote", "1"),
             ("post-promote", "123"),
         ]
-        wait_for_rest(nodes, BASE)
         nodes.ok("node2", "systemctl", "restart", BASE)
         assert actions(nodes) == [
             ("pre-stop", "123"),
@@ -147,15 +134,11 @@ class TestStateful:
         before, restore = runs(), "unmask" if fate == "is masked" else "thaw"
         nodes.everywhere("systemctl", *(("mask", "--now") if fate == "is masked" else ("freeze",)), MONITOR)
         try:
-            wait_for_rest(nodes, BASE)
             with nodes.isolated(["node3"]):
                 wait_promoted(nodes, "node2")
-            wait_for_rest(nodes, BASE)
             nodes.ok("node1", "synodctl", "move", "--wait", ROLE, "node1")
-            wait_for_rest(nodes, BASE)
         finally:
             nodes.everywhere("sh", "-c", f"systemctl {restore} {MONITOR}; systemctl start {MONITOR}")
-        wait_for_rest(nodes, BASE)
         changes = [one for one in actions(nodes) if "-" not in one[0]]
         assert changes[:2] == [("demote", "3"), ("promote", "2")]
         assert (changes[-1], promoted(nodes), runs()) == (("promote", "1"), ["node1"], before)
@@ -177,10 +160,8 @@ class TestStateful:
         wait_promoted(nodes, "node1")
 
     def test_a_crashed_primary_and_a_second_one_are_recovered(self, nodes: Cluster) -> None:
-        wait_for_rest(nodes, BASE)
         shell(nodes, "node1", "echo master >/run/state")
         wait_promoted(nodes, "node3")
-        wait_for_rest(nodes, BASE)
         shell(nodes, "node3", "rm /run/state")
         wait_promoted(nodes, *NODES)
 
@@ -199,7 +180,6 @@ def test_pgsqlms(nodes: Cluster) -> None:
     nodes.ok("node3", "synodctl", "start", "--wait", DB_ROLE)
     assert sql("node1", "CREATE TABLE t AS SELECT 7 AS n") == "SELECT 1"
     wait_for_standby("node2")
-    wait_for_rest(nodes, DB, *pgsqlms.PEER)
     nodes.ok("node3", "synodctl", "move", "--wait", DB_ROLE, "node2")
     assert "shutdown checkpoint" in nodes.journal("node2", "-u", DB), "it has recognized the switchover"
     wait_for_standby("node1")
@@ -211,7 +191,6 @@ def test_pgsqlms(nodes: Cluster) -> None:
     assert "This is a master recovery" in nodes.journal("node2", "-u", DB)
     nodes.wait(lambda: sql("node1", "TABLE t") == "9", "the standby follows", poll=0.5)
     wait_for_standby("node1")
-    wait_for_rest(nodes, DB, *pgsqlms.PEER)
     nodes.cut_power("node2")
     nodes.wait(lambda: sql("node1", "INSERT INTO t VALUES (8)"), "node1 takes writes", poll=0.5)
     nodes.power_on()
