@@ -68,13 +68,14 @@ def test_mypy() -> None:
 
 
 def test_mypy_on_the_code_outside_the_package(tmp_path: Path) -> None:
-    """The watchdog and the generator's stub must work during any upgrade."""
+    """These programs must work during any upgrade."""
     run(
         BIN / "mypy",
         "--cache-dir",
         tmp_path,
         "--scripts-are-modules",
         "libexec/synod-watchdog",
+        "libexec/synod-ocf-program",
         "generators/synod-generator",
     )
 

@@ -26,7 +26,13 @@ def test_a_stub_runs_its_program_or_fails(name, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "stub", ["generators/synod-generator", "libexec/synod-wait", "libexec/synod-address"]
+    "stub",
+    [
+        "generators/synod-generator",
+        "libexec/synod-wait",
+        "libexec/synod-address",
+        "libexec/synod-ocf-program",
+    ],
 )
 def test_pid_1_waits_for_no_library_that_is_written_in_python(stub):
     """The import contract sees neither the stubs nor whether json is imported on demand."""
@@ -35,4 +41,4 @@ def test_pid_1_waits_for_no_library_that_is_written_in_python(stub):
         log = run("/usr/bin/python3", "-BISE", "-X", "importtime", *argv).stderr
         return set(re.findall(r"\| +(\w+)[\w.]*$", log, re.MULTILINE))
 
-    assert imported(ROOT / stub) - imported("-c", "import _socket, _struct, errno") == {"synod"}
+    assert imported(ROOT / stub) - imported("-c", "import _json, _socket, _struct, errno") == {"synod"}

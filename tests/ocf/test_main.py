@@ -10,7 +10,7 @@ import pytest
 
 from synod.lab.process import wait_until
 from tests.ocf.conftest import UNIT, WAIT_SEC, finish, stop
-from tests.paths import ROOT
+from tests.paths import ROOT, SRC
 
 pytestmark = pytest.mark.slow
 
@@ -31,8 +31,9 @@ def test_start_reload_and_stop(host):
 def test_a_promoted_instance_is_demoted_and_stopped_without_an_agent(host):
     programs = host.root / "usr/lib/synod/crm"
     programs.mkdir(parents=True)
+    (programs.parent / "src").symlink_to(SRC)
     for name in ("crm_attribute", "crm_master"):
-        (programs / name).symlink_to(ROOT / "libexec/synod-crm")
+        (programs / name).symlink_to(ROOT / "libexec/synod-ocf-program")
     host.configure("heartbeat:Stateful", f"Parameter=state={host.state}", "Promotable=yes")
     runner = host.start()
     (host.root / "etc/synod").mkdir()

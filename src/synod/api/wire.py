@@ -5,7 +5,7 @@ A connection carries one request, ``{"method": NAME, "params": OBJECT}``. The ag
 ``{"status": TEXT}``, or the lines of a stream. Then it sends ``{"exit": INT, "text": TEXT, "data": ANY}``
 and closes the connection. fenced/protocol.py describes the greeting and the replies of the fence daemon.
 
-libexec/synod-crm matches the final line with a regular expression, so the order of its keys and its blanks
+libexec/synod-ocf-program reads the final line without a parser, so the order of its keys and its blanks
 are part of the format.
 """
 

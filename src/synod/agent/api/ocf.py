@@ -2,8 +2,8 @@
 """The agent's methods for OCF resources (synod-ocf-promoted@.service(8)).
 
 ``ocf-report`` commits a runner's Report, and streams a View after each change until the runner disconnects.
-``ocf-program`` answers a call of libexec/synod-crm. ``ocf-report-copy`` and ``ocf-mark-copies`` serve
-synod-drbd(8). The agent keeps nothing that its successor would need.
+``ocf-program`` answers a call of libexec/synod-ocf-program. ``ocf-report-copy`` and ``ocf-mark-copies``
+serve synod-drbd(8). The agent keeps nothing that its successor would need.
 """
 
 import asyncio
@@ -56,7 +56,7 @@ class OcfService:
 
     @serves(methods.OCF_PROGRAM)
     async def ocf_program(self, call: Call, params: OcfProgramParams) -> Pending[Literal["answered"]]:
-        """Answer the call of a program. synod-crm reads a single line, so no status may be sent."""
+        """Answer the call of a program. It reads a single line, so no status may be sent."""
         spawn(self._of(call.member).run(call.client, params))
         return PENDING
 
