@@ -42,3 +42,8 @@ def test_pid_1_waits_for_no_library_that_is_written_in_python(stub):
         return set(re.findall(r"\| +(\w+)[\w.]*$", log, re.MULTILINE))
 
     assert imported(ROOT / stub) - imported("-c", "import _json, _socket, _struct, errno") == {"synod"}
+
+
+@pytest.mark.parametrize("name", ["synod-ask", "synod-stub"])
+def test_perl_finds_nothing_to_warn_of(name):
+    assert run("perl", "-wc", ROOT / "libexec" / name).stderr == f"{ROOT}/libexec/{name} syntax OK\n"

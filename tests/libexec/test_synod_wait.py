@@ -157,12 +157,6 @@ def test_the_quick_question_gets_the_same_verdict(tmp_path, is_booted):
     assert (done.returncode, done.stdout, done.stderr) == (7, "no node may run it: \u00e4\n", "")
 
 
-def test_the_quick_question_is_strict_perl():
-    command = ["/usr/bin/perl", "-Mstrict", "-wc", str(WAIT.with_name("synod-ask"))]
-    done = subprocess.run(command, env={}, capture_output=True, text=True, check=False, timeout=30)
-    assert done.stderr == f"{command[-1]} syntax OK\n"
-
-
 def test_the_quick_question_says_nothing_without_a_reason(tmp_path):
     agent = ScriptedAgent(tmp_path, b"exit 0 \n")
     done = ask(tmp_path, "want", "db.service")

@@ -237,13 +237,6 @@ def test_a_client_that_is_no_stub_gets_one_line(checks, line):
     wait(lambda: checks.runs("runs"))
 
 
-def test_the_stub_is_strict_perl():
-    done = subprocess.run(
-        ("perl", "-Mstrict", "-wc", STUB), env={}, capture_output=True, text=True, check=False
-    )
-    assert done.stderr == f"{STUB} syntax OK\n"
-
-
 def test_a_starting_unit_is_checked_at_once_and_fails_only_at_its_limit(checks):
     script = "echo >>runs; echo not yet; test -e ready"
     unit = checks.start("web", script, interval_usec=600_000_000, start_usec=1_000_000)

@@ -132,6 +132,27 @@ def test_garbage_and_secrets_in_the_output(host):
     assert "monitor exited with 1 (error): \ufffd%  ***\n".encode() in said
 
 
+@pytest.mark.parametrize("program", ["synod-stub", "synod-ocf"])
+def test_the_stub_and_the_runner_filter_the_output_alike(host, program):
+    lines = {
+        "a hun.er2 b hun.er2x hunter2": "a *** b *** hunter2",
+        "\ttab and \x1b[0m": " tab and  [0m",
+        "\u00e4 100%": "\u00e4 100%",
+        "ocf-exit-reason:first": "ocf-exit-reason:first",
+        "ocf-exit-reason: hun.er2 " + "x" * 400: "ocf-exit-reason: *** " + "x" * 400,
+        "no newline": "no newline",
+    }
+    (host.root / "text").write_text("\n\n".join(lines))
+    cases = "monitor) if [ -e bad ]; then rm bad; cat text; exit 1; fi;;"
+    secrets = ("Parameter=passwd=hun.er2", "Parameter=password=hun.er2x")
+    runner = started(host, cases, OFTEN, "Notify=no" if program == "synod-stub" else "Notify=yes", *secrets)
+    assert program_of(runner.pid) == program
+    (host.root / "bad").touch()
+    said = finish(runner)[1]
+    assert "".join(f"\n{line}" for line in lines.values()) + "\n" in said
+    assert f"monitor exited with 1 (error): *** {'x' * 296}\n" in said
+
+
 def test_an_action_that_has_ended_is_not_late_because_the_stub_was_held_up(host):
     cases = "monitor) if [ -e slow ]; then rm slow; kill -STOP $PPID; touch began; fi;;"
     runner = started(host, cases, OFTEN, "MonitorTimeoutSec=3")
