@@ -223,10 +223,15 @@ class Transaction:
     def start_together(self, units: Iterable[UnitName]) -> str:
         """Like start() for each unit. If any cannot start, or two conflict, only return the reason."""
         reached: dict[UnitName, None] = {}
+        clear: dict[UnitName, None] = {}  # nothing that these units pull in can be an obstacle
         for unit in units:
-            found, refusal = self._agree(unit, is_patient=False)
-            if refusal:
-                return refusal
+            found = self._reach(unit, clear)
+            if any(map(self._may_be_obstacle, found)):
+                found, refusal = self._agree(unit, is_patient=False)
+                if refusal:
+                    return refusal
+            else:
+                clear |= found
             reached |= found
         for name in reached:
             for other in self._edges.conflicts.get(name, ()):
@@ -454,7 +459,7 @@ class Transaction:
             ruled_out[name] = reason
 
     def _reach(
-        self, unit: UnitName, ruled_out: dict[UnitName, str], *, is_strict: bool = False
+        self, unit: UnitName, ruled_out: Container[UnitName], *, is_strict: bool = False
     ) -> dict[UnitName, None]:
         """List a unit and the units that it pulls in: required units first, or only, if ``is_strict``."""
         found: dict[UnitName, None] = {unit: None}
@@ -471,6 +476,11 @@ class Transaction:
                         found[name] = None
                         queue.append(name)
         return found
+
+    def _may_be_obstacle(self, unit: UnitName) -> bool:
+        """Whether _first_obstacle() may be the first to rule out this unit, or another because of it."""
+        row = self._rows[unit]
+        return row.is_masked or unit in self._edges.conflicts or bool(row.spec and row.spec.requisite)
 
     def _first_obstacle(
         self, found: dict[UnitName, None], ruled_out: dict[UnitName, str], *, is_patient: bool
