@@ -502,6 +502,7 @@ class Node:
         components.start_requests.note_changed(queued)
         touched = components.budget.admit(defects.count_round(queued), self._is_urgent, are_changed=True)
         affected = touched | components.budget.take_dependents()
+        providers: set[UnitName] = set()  # each is reconciled once, because that visits all its users
         for unit in touched:
             with defects.confine(unit):
                 components.mirrors.reconcile(unit)
@@ -511,9 +512,11 @@ class Node:
                 affected |= components.start_check.affected_by(unit)
             spec = self.view.spec(unit)
             pulled_in = spec.pulled_in if spec is not None else ()
-            for provider in dict.fromkeys((*pulled_in, *self.state.edges.bound_to.get(unit, ()))):
-                with defects.confine(provider):
-                    components.mirrors.reconcile(provider)
+            for provider in (*pulled_in, *self.state.edges.bound_to.get(unit, ())):
+                if provider not in providers:
+                    providers.add(provider)
+                    with defects.confine(provider):
+                        components.mirrors.reconcile(provider)
         around = components.budget.admit(affected, self._is_urgent_dependent, are_changed=False)
         components.floating.wake(filter(self.view.is_floating, around))
         # Detect a user's stop of a waiting unit before the life cycle can start that unit.
