@@ -37,14 +37,27 @@ def group_of(state: ClusterState, unit: UnitName) -> list[UnitName]:
         if name not in earlier and row is not None and row.spec is not None and row.is_floating:
             earlier[name] = {*row.spec.needed, *state.edges.after.get(name, ())}
             queue += (*row.spec.colocate_with, *state.edges.followed_by.get(name, ()))
+    earlier = {name: {one for one in others if one in earlier} for name, others in earlier.items()}
+    followed = {name: {one for one in state.rows[name].followed if one in earlier} for name in earlier}
+    later: dict[UnitName, list[UnitName]] = {name: [] for name in earlier}
+    for name in earlier:
+        for one in earlier[name] | followed[name]:
+            later[one].append(name)
     ordered: list[UnitName] = []
+    free, changed = set[UnitName](), set(earlier)
     while earlier:
-        free = sorted(name for name, others in earlier.items() if others.isdisjoint(earlier))
+        freed = [name for name in changed if name in earlier and not earlier[name]]
+        free.update(freed)
         # Without an order, a unit comes after those that it follows. A cycle is cut anywhere.
-        first = [name for name in free if earlier.keys().isdisjoint(state.rows[name].followed)]
-        for name in first or free or [min(earlier)]:
-            ordered.append(name)
+        wave = sorted(name for name in freed if not followed[name]) or sorted(free) or [min(earlier)]
+        changed = {one for name in wave for one in later[name]}
+        for name in wave:
+            for one in later[name]:
+                earlier.get(one, set()).discard(name)
+                followed[one].discard(name)
             del earlier[name]
+        free.difference_update(wave)
+        ordered += wave
     return ordered
 
 
