@@ -139,6 +139,8 @@ class Placer:
         Return the node and the obstacles that name these units, or (None, ()). The node is reserved for the
         unit, so that none of them is placed there again in this plan.
         """
+        if not any(self.score(row, name).can_be_cleared for name in self._nodes):
+            return None, ()  # weigh() would visit all followers, and they only add obstacles
         table = {name: score for name, score in self.weigh(row).items() if score.can_be_cleared}
         fewest = min((len(score.obstacles) for score in table.values()), default=0)
         node = self.choose(
