@@ -313,7 +313,7 @@ def answers_barriers_at_once(patch: Patch) -> None:
 
 @breaks("5.4")
 def serves_barriers_without_waiting(patch: Patch) -> None:
-    patch.setattr(StopBarriers, "_is_in_the_way", lambda self, provider, unit: False)
+    patch.setattr(StopBarriers, "_is_in_the_way", lambda *_: False)
     patch.setattr(StopBarriers, "_stop_done", lambda self, done: None)
     serve = StopBarriers._serve_further
 

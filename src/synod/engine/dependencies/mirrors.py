@@ -82,7 +82,7 @@ class Mirrors:
         users = self._users(provider)
         is_behind = self._has_missed_a_stop(provider)
         is_up = self._readiness.is_up(provider) or self._readiness.is_presumed_up(provider)
-        is_up = is_up and not self._has_barrier(provider) and not is_behind
+        is_up = is_up and not self._barriers.has_barrier(provider) and not is_behind
         is_sure = is_up and self._readiness.is_confirmed(provider)
         mirrored = [name for name in users if self._has_mirror(name, provider)]
         is_used = bool(mirrored or provider in self.awaited)
@@ -127,7 +127,11 @@ class Mirrors:
         PID 1 drops the start job of a target that is already up, and drops the await with it. But the mirror
         must stay up for a running Requires= dependent, which would otherwise stop because of the crash.
         """
-        if provider in self.awaited or self._has_barrier(provider) or self._view.row(provider).is_done:
+        if (
+            provider in self.awaited
+            or self._barriers.has_barrier(provider)
+            or self._view.row(provider).is_done
+        ):
             return False
         survivors = self._survivors(provider, users)
         # If all users are survivors, keep the mirror: its stop might cancel a start not yet observed.
@@ -174,15 +178,15 @@ class Mirrors:
 
         If local dependents are running, the barrier stops the mirror instead, in the right order.
         """
-        if not any(self._is_alive(name) for name in self._users(provider)) and not self._has_barrier(
-            provider
-        ):
+        if not any(
+            self._is_alive(name) for name in self._users(provider)
+        ) and not self._barriers.has_barrier(provider):
             mirror = self._view.observed(mirror_of(provider))
             if mirror.active == "active" and provider not in self._busy:
                 self._run("stop", provider, mirror.unit)
 
     def _linger(self, provider: UnitName, *, is_over: bool) -> None:
-        if not is_over or self._has_barrier(provider):
+        if not is_over or self._barriers.has_barrier(provider):
             self._view.after(
                 (self, provider), LINGER_USEC, partial(self.reconcile, provider, has_lingered=True)
             )
@@ -268,9 +272,6 @@ class Mirrors:
                 self._barriers.note_stopped_by(name, provider)
                 self._barriers.keep_stopping(name, provider)
 
-    def _has_barrier(self, provider: UnitName) -> bool:
-        return self._barriers.is_raised(provider) or self._barriers.is_served(provider)
-
     def _expects_barrier(self, provider: UnitName) -> bool:
         """Whether a provider has a barrier, or stops or restarts here and its hold is about to raise one.
 
@@ -279,7 +280,7 @@ class Mirrors:
         seen, hold = self._view.observed(provider), self._view.observed(hold_of(provider))
         has_job = seen.job in DOWN_JOBS or hold.job in DOWN_JOBS
         is_going_down = has_job and seen.active in UP_STATES and not hold.is_down
-        return is_going_down or self._has_barrier(provider)
+        return is_going_down or self._barriers.has_barrier(provider)
 
     def _users(self, provider: UnitName) -> list[UnitName]:
         """List this node's units that name the provider. Floating units have no mirrors."""

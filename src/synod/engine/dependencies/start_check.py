@@ -279,7 +279,7 @@ class StartCheck:
         for index in (edges.after_any, edges.stopped_with, edges.conflicts, edges.serialized):
             found |= dict.fromkeys(index.get(unit, ()))
         found |= dict.fromkeys(edges.followed_by.get(unit, ()))
-        found |= {name: None for name, cause in self._barriers.stopped_by.items() if cause == unit}
+        found |= dict.fromkeys(self._barriers.stopped_for(unit))
         row = self._view.row(unit)
         if AUTO_RESTART in row.observed.groups:  # that state may not last until the next poll (recheck.py)
             for name in closure([unit], lambda one: edges.needed_by.get(one, ())):

@@ -29,7 +29,7 @@ A dependent that names the provider in StopAfter= gets its stop job in step 3 to
 wait for it. The barrier of that dependent then waits until the provider is down.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -123,6 +123,10 @@ class StopBarriers:
         self._count = 0
         self._raised: dict[UnitName, _RaisedBarrier] = {}
         self._served: dict[tuple[NodeName, UnitName], _ServedBarrier] = {}
+        self._asking: dict[UnitName, set[NodeName]] = {}
+        """The keys of ``_served``, by provider."""
+        self._stopped: dict[UnitName, dict[UnitName, None]] = {}
+        """The inverse of ``stopped_by``."""
         self._stopped_by: Final[dict[UnitName, UnitName]] = {}
         self.stopped_by: Final[Mapping[UnitName, UnitName]] = self._stopped_by
         """Units that a propagated stop has stopped, each with the provider that caused the stop.
@@ -135,10 +139,9 @@ class StopBarriers:
         self._unawaited: dict[UnitName, None] = {}
         """Dependents that a barrier stops without waiting for them (StopAfter=), until they are down."""
 
-    @property
-    def providers(self) -> frozenset[UnitName]:
-        """The providers whose barriers are raised or served here."""
-        return frozenset([*self._raised, *(served.unit for served in self._served.values())])
+    def has_barrier(self, unit: UnitName) -> bool:
+        """Whether a barrier of a provider is raised or served here."""
+        return unit in self._raised or unit in self._asking
 
     def is_raised(self, unit: UnitName) -> bool:
         """Whether a local provider has a barrier, answered or not."""
@@ -154,15 +157,25 @@ class StopBarriers:
 
     def is_served(self, unit: UnitName) -> bool:
         """Whether this node is stopping the dependents of a provider."""
-        return any(served.unit == unit for served in self._served.values())
+        return unit in self._asking
+
+    def stopped_for(self, provider: UnitName) -> Iterable[UnitName]:
+        """Return the units that ``stopped_by`` lists with a provider."""
+        return self._stopped.get(provider, ())
 
     def note_stopped_by(self, unit: UnitName, provider: UnitName) -> None:
         """Record that a unit stops because of a provider, so that it starts again with the provider."""
-        self._stopped_by[unit] = provider
+        if self._stopped_by.get(unit) != provider:
+            self.forget_stopped_by(unit)
+            self._stopped_by[unit] = provider
+            self._stopped.setdefault(provider, {})[unit] = None
 
     def forget_stopped_by(self, unit: UnitName) -> None:
         """Record that a unit no longer waits for a provider to return."""
-        self._stopped_by.pop(unit, None)
+        if (provider := self._stopped_by.pop(unit, None)) is not None:
+            del self._stopped[provider][unit]
+            if not self._stopped[provider]:
+                del self._stopped[provider]
 
     # The provider's side
 
@@ -377,6 +390,7 @@ class StopBarriers:
             message.index,
             message.is_restart,
         )
+        self._asking.setdefault(message.unit, set()).add(peer)
         propagated, is_back_soon = propagated_stops(view, message.unit), view.row(message.unit).is_wanted
         keeps_targets = (message.is_restart or is_back_soon) and self.mirror_stops.would_cancel(
             message.unit, propagated, lambda name: self._comes_back(served, name)
@@ -482,12 +496,18 @@ class StopBarriers:
                 view.jobs.run("start", gate_of(name))
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_deferred(served.unit)
-        del self._served[(served.peer, served.unit)]
-        view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
+        self._drop(served)
         if served.peer == view.me:
             self.receive_done(view.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
             view.outbox.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
+
+    def _drop(self, served: _ServedBarrier) -> None:
+        del self._served[served.peer, served.unit]
+        self._asking[served.unit].remove(served.peer)
+        if not self._asking[served.unit]:
+            del self._asking[served.unit]
+        self._view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
 
     def _must_catch_up(self, served: _ServedBarrier) -> bool:
         """Whether an entry not yet applied here may stop an alternative, or a unit of StopAfter=."""
@@ -524,10 +544,11 @@ class StopBarriers:
 
     def _remaining(self, provider: UnitName) -> list[UnitName]:
         """List the local units that must still stop before the provider may stop."""
-        blocking = (name for name in self._dependents(provider) if self._is_in_the_way(provider, name))
+        dependents, propagated = self._dependents(provider), propagated_stops(self._view, provider)
+        blocking = (name for name in dependents if self._is_in_the_way(provider, name, propagated))
         return [name for name in blocking if not self._has_alternative(name, provider)]
 
-    def _is_in_the_way(self, provider: UnitName, unit: UnitName) -> bool:
+    def _is_in_the_way(self, provider: UnitName, unit: UnitName, propagated: Container[UnitName]) -> bool:
         """Whether a dependent still runs and must stop before the provider.
 
         A dependent that is down and has a start job does not run: it waits at its closed gate. A unit that
@@ -539,7 +560,7 @@ class StopBarriers:
             return False
         if stops_after(self._view, unit, provider):
             return False
-        if unit in propagated_stops(self._view, provider):
+        if unit in propagated:
             is_later = unit in self._view.state.edges.before.get(provider, {})
             return is_later or not self._is_stopping_first(unit, provider)
         if observed.job == "stop" or observed.active == "deactivating":
@@ -603,10 +624,9 @@ class StopBarriers:
             if raised.missing and (not expects_reply or raised.unit in view.overdue):
                 with view.defects.confine(raised.unit):
                     self._progress(raised)
-        for key, served in list(self._served.items()):
+        for served in list(self._served.values()):
             if self._boot(served.peer) != served.boot:
-                del self._served[key]
-                self._view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
+                self._drop(served)
             elif served.awaits_log or served.spared:
                 with view.defects.confine(served.unit):
                     self._serve_further(served)

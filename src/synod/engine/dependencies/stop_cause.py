@@ -103,7 +103,7 @@ class StopCauses:
         if phase is not Phase.QUEUED and (unit in barriers.stopped_by or not all(bound)):
             return True
         needed = spec.needed
-        if view.stopped_with(unit) is not None or not barriers.providers.isdisjoint(needed):
+        if view.stopped_with(unit) is not None or any(map(barriers.has_barrier, needed)):
             return True
         # PID 1 may report a canceled start after the provider is up again. In contrast, the stop of a
         # running unit reaches the agent immediately.

@@ -89,6 +89,6 @@ class Controllers:
     def _runs_again(self, unit: UnitName) -> bool:
         """Whether a unit that was stopped with its provider is running again, however it was started."""
         observed, provider = self._view.observed(unit), self._barriers.stopped_by[unit]
-        is_stopping = self._view.jobs.is_own_stop(unit) or provider in self._barriers.providers
+        is_stopping = self._view.jobs.is_own_stop(unit) or self._barriers.has_barrier(provider)
         is_running = not (observed.is_down or observed.is_unclear or is_stopping)
         return is_running and self._start_check.may_start(unit)
