@@ -204,6 +204,8 @@ class Transaction:
         self._causes: tuple[UnitName, ...] = ()
         self._loose: dict[UnitName, None] = {}
         """The units that settle() must check, because they may be unneeded or upheld."""
+        self._free: set[UnitName] = set()
+        """Units for which _are_free() has been true. A report has many units of the same chain."""
         self.touched: dict[UnitName, None] = {}
 
     # Start and stop requests
@@ -341,17 +343,29 @@ class Transaction:
 
     def came_up(self, row: Row) -> None:
         """Handle the first instance of a per-node unit coming up, which needs no start request."""
-        self.release_stopped_with([row.unit])
+        if not self._are_free([row.unit]):
+            self.release_stopped_with([row.unit])
         self._uphold_again(row)
         self.settle()
 
     def serves(self, row: Row) -> None:
         """Handle a provider coming up, for the units that list it in RequiresAny=."""
         users = (self._rows[name].spec for name in self._edges.needed_by.get(row.unit, ()))
-        self._note_survivors(
-            [spec.unit for spec in users if spec is not None and row.unit in spec.requires_any]
-        )
+        choosers = [spec.unit for spec in users if spec is not None and row.unit in spec.requires_any]
+        if not self._are_free(choosers):
+            self._note_survivors(choosers)
         self.settle()
+
+    def _are_free(self, units: list[UnitName]) -> bool:
+        """Whether no stop has marked these units, nor any that stop with them."""
+        free = self._free
+        rows = list(
+            propagate_stop(self._rows, self._edges, units, lambda row: row.unit not in free, is_choosy=False)
+        )
+        if any(row.stopping or row.stopped_with for row in rows):
+            return False
+        free.update(row.unit for row in rows)
+        return True
 
     def went_down(self, row: Row, *, has_failed: bool) -> None:
         """Start the OnFailure= or OnSuccess= units of a unit that exited, even if it is being restarted."""
@@ -539,6 +553,7 @@ class Transaction:
 
         A grant counts as well: its node may be lost after the start, and before its report.
         """
+        self._free.clear()
         if self.level >= PROVIDERS_LEVEL:
             row.stopping |= {grant.node: row.unit for grant in row.grants.values()}
         for one in propagate_stop(self._rows, self._edges, [row.unit], may_run):
@@ -566,6 +581,7 @@ class Transaction:
             # A per-node instance may run whatever the desired state is.
             if row.is_wanted or not row.spec.is_exclusive:
                 row.stopped_with[by.unit] = by.revision
+                self._free.clear()
                 self.touched[name] = None
 
     # Triggered starts, upheld units and conflicts
