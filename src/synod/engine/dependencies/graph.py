@@ -20,6 +20,7 @@ then starts first, and stops as if it had StopAfter=.
 """
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -54,30 +55,30 @@ def propagated_stops(view: NodeView, unit: UnitName) -> dict[UnitName, int]:
     needing, stopped_with = edges.needed_by.get(unit, {}), edges.stopped_with.get(unit)
     if not stopped_with:
         return needing
-    dependencies = all_dependencies(view, unit)
-    return needing | {name: count for name, count in stopped_with.items() if name not in dependencies}
+    deferred = set(deferred_stops(view, unit))
+    return needing | {name: count for name, count in stopped_with.items() if name not in deferred}
 
 
 def deferred_stops(view: NodeView, unit: UnitName) -> list[UnitName]:
     """List the units that stop with this unit, but after it, because this unit depends on them."""
-    stopped_with = view.state.edges.stopped_with.get(unit)
-    if not stopped_with:
-        return []
-    dependencies = all_dependencies(view, unit)
-    return [name for name in stopped_with if name in dependencies]
+    return dependencies_among(view, unit, view.state.edges.stopped_with.get(unit, ()))
 
 
-def all_dependencies(view: NodeView, unit: UnitName) -> dict[UnitName, None]:
-    """Return all units that this unit needs or is ordered after, transitively. They stop after it."""
-    found, queue = dict[UnitName, None](), [unit]
-    while queue:
-        name = queue.pop()
-        spec = view.spec(name)
-        needed = (*spec.needed, *spec.requires_any) if spec is not None else ()
-        dependencies = (*view.state.edges.after.get(name, ()), *needed)
-        queue += [candidate for candidate in dependencies if candidate not in found]
-        found |= dict.fromkeys(dependencies)
-    return found
+def dependencies_among(view: NodeView, unit: UnitName, names: Iterable[UnitName]) -> list[UnitName]:
+    """List those of ``names`` that this unit needs or is ordered after, transitively. They stop after it."""
+    edges = view.state.edges
+    later, needing = edges.before.get(unit, ()), edges.needed_by.get(unit, ())
+    # The names are mostly direct dependents, which need no walk unless they are in a cycle.
+    left = [one for one in names if not (one in later or one in needing) or edges.are_in_cycle(unit, one)]
+    found = closure(direct_dependencies(view, unit), partial(direct_dependencies, view)) if left else ()
+    return [name for name in left if name in found]
+
+
+def direct_dependencies(view: NodeView, unit: UnitName) -> tuple[UnitName, ...]:
+    """Return the units that this unit needs or is ordered after."""
+    spec = view.spec(unit)
+    needed = (*spec.needed, *spec.requires_any) if spec is not None else ()
+    return (*view.state.edges.after.get(unit, ()), *needed)
 
 
 def is_later_provider(view: NodeView, unit: UnitName, provider: UnitName) -> bool:
@@ -105,7 +106,7 @@ def starts_after_follower(view: NodeView, unit: UnitName) -> bool:
     """Whether a per-node unit waits for a unit that is placed only beside one of its instances."""
     if unit not in view.state.edges.followed_by or view.is_exclusive(unit) or view.is_floating(unit):
         return False
-    return not all_dependencies(view, unit).keys().isdisjoint(all_followers(view.state, unit))
+    return bool(dependencies_among(view, unit, all_followers(view.state, unit)))
 
 
 def may_run_instance(view: NodeView, row: Row, node: NodeRow) -> bool:

@@ -24,7 +24,7 @@ from synod.base.walks import Steps, Walk, holds, run
 from synod.engine.context.view import NO_UNIT, NodeView
 from synod.engine.dependencies.conflicts import conflicting_unit, why_not_down
 from synod.engine.dependencies.eligibility import Eligibility
-from synod.engine.dependencies.graph import all_dependencies, is_later_provider, pending_stop
+from synod.engine.dependencies.graph import dependencies_among, is_later_provider, pending_stop
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.dependencies.stop_cause import StopCauses
@@ -378,7 +378,7 @@ class StartCheck:
             return True
         if cause is None or unit not in edges.stopped_with.get(cause, {}):
             return False
-        if unit in all_dependencies(self._view, cause):
+        if dependencies_among(self._view, cause, [unit]):
             return False
         row = self._view.row(cause)
         is_restarted = row.is_per_node and not self._readiness.pending_states(cause).isdisjoint(

@@ -18,7 +18,7 @@ from synod.base.ids import UnitName
 from synod.base.usec import NEVER, Usec
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.graph import all_dependencies
+from synod.engine.dependencies.graph import dependencies_among
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import FollowStop
@@ -286,6 +286,6 @@ class StopCauses:
         is_up = self._readiness.exported if is_local else self._readiness.is_up
         is_back = is_up(provider) or view.row(provider).is_done
         # A provider that needs this unit, or is ordered after it, cannot come up while this unit waits.
-        would_deadlock = unit in all_dependencies(view, provider)
+        would_deadlock = bool(dependencies_among(view, provider, [unit]))
         is_over = (is_back or would_deadlock) and not view.jobs.is_own_stop(provider)
         return provider if view.observed(unit).is_gone and not is_over else None

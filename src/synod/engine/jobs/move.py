@@ -13,8 +13,9 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec, format_span
+from synod.base.walks import components
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.graph import all_dependencies
+from synod.engine.dependencies.graph import direct_dependencies
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import FAILURE_USEC, CheckResult, Outlook, StartCheck, delay_on
 from synod.engine.protocol.effects import Reply, ShowStatus
@@ -25,7 +26,7 @@ from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.planner.units.floating import group_of, pin
 from synod.planner.units.move_check import affected
 from synod.planner.units.plan import plan
-from synod.planner.units.roles import awaited_standby
+from synod.planner.units.roles import awaited_standby, has_waiting_role
 
 NAMES_MAX: Final = 5
 """The number of units that one line names. A drain may move hundreds."""
@@ -96,9 +97,10 @@ class MoveReplies:
         self, client: int, node: NodeName, units: list[UnitName], success: str, *, is_drain: bool = False
     ) -> _Wait:
         view = self._view
-        found = filter(self._is_expected, affected(view.state, units))
+        found = dict.fromkeys(filter(self._is_expected, affected(view.state, units)))
         # In start order, so that the progress names the unit that is starting, not those that wait for it.
-        expected = dict.fromkeys(sorted(found, key=lambda unit: len(all_dependencies(view, unit))))
+        order = components(found, lambda unit: direct_dependencies(view, unit))
+        expected = {unit: None for unit in order if unit in found}
         spans = (spec.dependency_timeout_usec for spec in map(view.spec, expected) if spec is not None)
         timeout = Usec(max(spans, default=DEPENDENCY_TIMEOUT_DEFAULT))
         self._waits[client] = _Wait(
@@ -153,9 +155,10 @@ class MoveReplies:
         rows = [self._view.row(unit) for unit in units]
         if text := self._stops(rows):
             return CheckResult(Outlook.WAITING, text)
-        failures = []
+        failures, node = [], self._view.state.nodes.get(wait.node)
+        has_role = wait.is_drain and node is not None and has_waiting_role(self._view.state, node)
         for row in rows:
-            result = next(self._problems(wait, row), None)
+            result = next(self._problems(wait, row, has_role=has_role), None)
             if result is not None and result.outlook is Outlook.WAITING and not result.stalled:
                 return result
             failures += [result.text] if result is not None else []
@@ -183,7 +186,7 @@ class MoveReplies:
         delay = next(filter(None, (delay_on(self._view.state, row, node) for row in stopping[node])), "")
         return f"{text}, {delay}" if delay else text
 
-    def _problems(self, wait: _Wait, row: Row) -> Iterator[CheckResult]:
+    def _problems(self, wait: _Wait, row: Row, *, has_role: bool) -> Iterator[CheckResult]:
         """Yield the reasons why a unit is not yet up where it should be, the most immediate first."""
         unit, holders = row.unit, self._readiness.holders(row.unit)
         if row.is_floating and unit in wait.moved:
@@ -199,7 +202,7 @@ class MoveReplies:
         nodes = (*row.hosts(), *row.found) if unit in wait.moved else ()
         if wait.is_drain and wait.node in nodes:
             state = self._view.state
-            if standby := awaited_standby(state, row, state.nodes[wait.node]):
+            if has_role and (standby := awaited_standby(state, row, state.nodes[wait.node])):
                 text = f"{unit} stays on {wait.node} until the standby on {standby} has caught up"
                 yield CheckResult(Outlook.WAITING, text)
             yield from self._awaited_results(wait, row)

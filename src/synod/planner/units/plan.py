@@ -61,7 +61,7 @@ from synod.planner.units.constraints import (
 )
 from synod.planner.units.groups import cannot_follow, common_node, is_excluded, members
 from synod.planner.units.placer import Placer, importance, in_turn
-from synod.planner.units.roles import awaited_standby
+from synod.planner.units.roles import awaited_standby, has_waiting_role
 from synod.planner.units.score import Table
 
 
@@ -216,6 +216,8 @@ class _Draft:
         self._later: dict[UnitName, None] = {}
         """The units that are deferred until a unit of higher priority has been placed."""
         self._leaving: dict[tuple[UnitName, int], None] = {}
+        self._has_waiting_role: dict[NodeName, bool] = {}
+        """For each drained node. It saves a walk through the partners of each unit."""
         self._set_up: Placer | None = None
         self._rows_waiting: list[Row] | None = None
 
@@ -297,7 +299,9 @@ class _Draft:
     def _awaits_successor(self, row: Row, node: NodeRow) -> bool:
         """Whether a unit stays on a drained node, because another node is about to become eligible."""
         state = self._state
-        if awaited_standby(state, row, node) is not None:
+        if node.name not in self._has_waiting_role:
+            self._has_waiting_role[node.name] = has_waiting_role(state, node)
+        if self._has_waiting_role[node.name] and awaited_standby(state, row, node) is not None:
             return True
         return awaited_result(state.rows, state.edges, state.nodes.values(), row) is not None
 

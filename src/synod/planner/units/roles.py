@@ -38,14 +38,24 @@ def awaited_standby(state: ClusterState, row: Row, node: NodeRow) -> NodeName | 
     if row.spec is None or not row.is_due:
         return None
     for name in (row.unit, *required_partners(state, row.spec)):
-        role = state.rows.get(name)
-        if role is None or role.spec is None or not instances_of(state, role):
-            continue
-        if node.name in role.staying_on and role.observed.get(node.name) in UP_STATES:
-            found = {one.name: _is_behind(role.spec, one, node) for one in _standbys(state, role, role.spec)}
-            if found and all(found.values()):
-                return min(found)
+        if name in state.rows and (standby := _standby_of(state, state.rows[name], node)) is not None:
+            return standby
     return None
+
+
+def has_waiting_role(state: ClusterState, node: NodeRow) -> bool:
+    """Whether awaited_standby() may find a standby for any unit. Such a role tests an attribute."""
+    testers = {unit for units in state.edges.tested_by.values() for unit in units}
+    return any(_standby_of(state, state.rows[unit], node) is not None for unit in testers)
+
+
+def _standby_of(state: ClusterState, role: Row, node: NodeRow) -> NodeName | None:
+    if role.spec is None or not instances_of(state, role):
+        return None
+    if node.name not in role.staying_on or role.observed.get(node.name) not in UP_STATES:
+        return None
+    found = {one.name: _is_behind(role.spec, one, node) for one in _standbys(state, role, role.spec)}
+    return min(found) if found and all(found.values()) else None
 
 
 def wins_in_vain(state: ClusterState, row: Row, node: NodeRow) -> bool:
