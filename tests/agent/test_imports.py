@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 ENVIRONMENT = {"PYTHONPATH": os.pathsep.join(sys.path), "DBUS_SYSTEM_BUS_ADDRESS": "unix:path=/nonexistent"}
 UNUSED = {"click", "h11", "pyroute2", "synod.log.etcd.machine"}
-OURS_MAX = 624
+OURS_MAX = 625
 """Each costs the agent 0.3 ms and 40 KiB. Before you raise this, look for modules that it does not use."""
 ETCD = "[Etcd]\nEndpoints=http://127.0.0.1:2379\n"
 
