@@ -666,14 +666,14 @@ class Node:
             return
         self.view.set_has_log()
         was_replay, level = not self.view.is_registered, self.state.level
-        entry, (state, command, change) = self._apply(entry)
+        applied, (state, command, change) = self._apply(entry)
         self.view.set_state(state, change.nodes)
         testers = self.view.testers_of(change.attributes)
         nodes = change.nodes if change.is_about_nodes else ()
         self.view.set_rows_changed(state.rows if nodes else (*change.units, *change.offered, *testers))
         components.replica.state_changed((command, change))
         components.lease_need.note_locks()
-        self._compaction.applied(entry, command, change)
+        self._compaction.applied(applied, command, change)
         components.reporter.annotations.applied(command, change)
         components.fail_counts.applied(command, change)
         components.floating.wake(change.offered)
@@ -695,7 +695,8 @@ class Node:
         components.leader_tasks.note(change)
         components.planning.note(change, testers)
         # Settling this agent's registration ends the replay, so the check for that comes afterwards.
-        components.proposals.settle(entry.req, change)
+        if applied is entry:  # the proposal of an entry that was left out ends after a pause
+            components.proposals.settle(entry.req, change)
         if self.view.is_registered and was_replay:
             components.peers.replayed()
         elif nodes:
@@ -725,7 +726,7 @@ class Node:
             view.defects.warn(error, f"leave an entry of the log ({kind}) without effect")
             components.proposals.blame(entry.req, error, partial(find_culprits, state, entry.index))
             components.replica.left_out(entry.index, self._compaction.hasten)
-            entry = replace(entry, req=None, payload=encode_command(NoOp()))
+            entry = replace(entry, payload=encode_command(NoOp()))
             return entry, self.apply_entry(state, entry)
         view.set_state(state)
         view.defects.warn(first, f"omit an entry of the log ({kind}) from its events and its history")
