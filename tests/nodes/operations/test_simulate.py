@@ -76,7 +76,7 @@ def compare(cluster: Cluster, report: Any, failed_at: float) -> dict[str, str]:
     for name in UNITS:
         one, runs = units.get(f"{name}.service"), stamps.copies(cluster.lab, name)
         starts = sum(run.since > failed_at for run in runs)
-        assert starts == (len(one["after"]) if one else 0), name
+        assert starts == (len(one["after"]) if one and one["result"] != "isolated" else 0), name
         if one and starts:
             real = {"settled_usec": runs[-1].since - failed_at, "down_usec": runs[-1].since - runs[-2].until}
             for key, seconds in real.items():
@@ -91,7 +91,7 @@ def test_partition_while_a_node_is_drained(running: Cluster) -> None:
     with running.isolated(["node2"]):
         results = compare(running, report, time.time())
         assert report["failures"][0]["quorate"] == [one for one in NODES if running.status(one)["quorate"]]
-    assert results == {"db": "stops", "app": "stops", "mail": "moves", "tape": "stops"}
+    assert results == {"db": "stops", "app": "stops", "mail": "moves", "tape": "isolated"}
 
 
 def test_power_loss(running: Cluster) -> None:
