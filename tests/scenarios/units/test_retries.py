@@ -537,6 +537,7 @@ def test_a_new_agent_recovers_no_instance_before_the_end_of_a_pause() -> None:
     becomes(world, lambda: where(world, "db") == "b", "db is back")
 
 
+@pytest.mark.sweep(keep=6)
 @pytest.mark.parametrize("origin", ["Restart=", "systemctl"])
 @pytest.mark.parametrize("then", ["nothing", "stop", "new agent"])
 def test_a_restart_that_times_out_at_the_gate_is_made_later(origin: str, then: str) -> None:

@@ -227,9 +227,10 @@ class Attempt:
         if is_open and seen.is_up:
             self.failure = ""  # a start or restart job has replaced the agent's stop job
 
-    def note_hold(self, hold: LocalUnit, *, runs_behind_gate: bool) -> None:
-        """Update ``lacks_hold``."""
-        self.lacks_hold = hold.is_down and (self.lacks_hold or runs_behind_gate)
+    def note_hold(self, seen: LocalUnit, hold: LocalUnit, *, runs_behind_gate: bool) -> None:
+        """Update ``lacks_hold``. A job that has yet to begin belongs to the next start."""
+        is_queued = seen.is_down and bool(seen.job)
+        self.lacks_hold = hold.is_down and not is_queued and (self.lacks_hold or runs_behind_gate)
 
     def note_gate_closed(self) -> None:
         """Record that the gate may have kept PID 1 from starting the unit."""

@@ -175,7 +175,8 @@ class LifeCycle:
         instance.note_hold(is_judged=instance.has_hold and seen.is_down)
         was_open = unit in view.open_gates
         has_run = not seen.is_down or (seen.has_failed and instance.is_starting)
-        instance.attempt.note_hold(view.observed(hold_of(unit)), runs_behind_gate=has_run and not was_open)
+        hold = view.observed(hold_of(unit))
+        instance.attempt.note_hold(seen, hold, runs_behind_gate=has_run and not was_open)
         is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not instance.has_job)
         # During the boot no job waits at the gate, so PID 1 may have skipped the parts of this start.
         is_incomplete = seen.parts and view.is_booting and seen.is_down and not was_open
