@@ -122,11 +122,14 @@ class Defects:
         """
         results = []
         for unit in units:
-            if owner not in self._left_out.get(unit, ()):
-                with self.confine(unit):
-                    if result := work(unit):
-                        results.append(result)
-                    continue
+            if owner in self._left_out.get(unit, ()):
+                continue
+            has_raised = True
+            with self.confine(unit):
+                if result := work(unit):
+                    results.append(result)
+                has_raised = False
+            if has_raised:
                 self.leave_out(owner, unit)
         return results
 
