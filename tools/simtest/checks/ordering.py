@@ -110,7 +110,10 @@ class SequenceChecker(Checker):
         if self._is_up(unit):
             return
         for other in self._machines.values():
-            for name in other.specs:
+            for name, spec in other.specs.items():
+                is_choice = unit in spec.requires_any and unit not in spec.needed
+                if is_choice and any(map(self._is_up, spec.requires_any)):
+                    continue  # an alternative serves it, like another instance
                 if self._stops_first(name, unit) and self._is_known(machine, other, name, "stop", asked_at):
                     raise ViolationError(
                         f"I3 stop: {unit} stops on {machine.name} before {name} has stopped on {other.name}"
