@@ -680,8 +680,7 @@ class Node:
         self.view.outbox.enqueue((*change.units, *testers))
         for unit in change.units:
             components.start_requests.grace.note_entry(unit)
-        for name in nodes:
-            self.view.outbox.enqueue(components.readiness.exports_of(name))
+        self.view.outbox.enqueue([unit for name in nodes for unit in components.readiness.exports_of(name)])
         for name in change.nodes:
             row = self.state.nodes.get(name)
             if row is not None and row.state is NodeState.ONLINE:
