@@ -562,6 +562,26 @@ def test_a_restart_that_times_out_at_the_gate_is_made_later(origin: str, then: s
     assert where(world, "web") == ("ab" if then == "stop" else "abc")
 
 
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_an_instance_returns_with_its_provider_after_an_unregistered_agent(*, has_crashed: bool) -> None:
+    world = cluster(spec("db", instances=None), spec("web", instances=None, requires="db", after="db"))
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    world.network.isolate(lambda one: one == "c", tuple(world.machines))
+    world["c"].kill_agent()
+    world.run(10 * SEC)
+    if has_crashed:
+        world["c"].services.crash(u("web"))
+        world.run(SEC)
+    world.systemctl("c", "restart", DB)
+    world.run(5 * SEC)
+    assert where(world, "web") == "ab"
+    world["c"].kill_agent()
+    world.network.heal_all()
+    becomes(world, lambda: where(world, "web") == "abc", "web is back")
+
+
 @pytest.mark.sweep(keep=0)
 def test_a_short_expiry_moves_a_healthy_colocated_unit_no_more_often() -> None:
     """synod-address@.service has FailureExpireSec=20."""

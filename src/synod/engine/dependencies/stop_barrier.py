@@ -441,8 +441,10 @@ class StopBarriers:
 
     def stop_with(self, unit: UnitName, provider: UnitName, on_done: OnDone | None = None) -> int | None:
         """Stop a unit until a provider is up again, even if it only may have started. Return a new job."""
-        view = self._view
-        is_observed = not view.observed(unit).is_gone or view.jobs.is_being_started(unit)
+        view, seen = self._view, self._view.observed(unit)
+        # An end is judged only with a current state, and by the hold, which this job is about to stop.
+        is_unjudged = not (view.is_current or seen.is_batch) and view.observed(hold_of(unit)).is_up
+        is_observed = not seen.is_gone or view.jobs.is_being_started(unit) or is_unjudged
         (self.note_stopped_by if is_observed else self.mirror_stops.note_unobserved)(unit, provider)
         return self.stops.force(unit, on_done)
 

@@ -71,9 +71,12 @@ class Controllers:
 
     def reconcile_independent(self, units: dict[UnitName, None]) -> None:
         """While the state is not current, reconcile those of the units that do not need it to be."""
-        for unit in () if self._view.is_current else self._view.independent:
+        if self._view.is_current:
+            return
+        for unit in self._view.independent:
             if unit in units:
                 self.reconcile(unit)
+        self._view.defects.each(self, self.per_node.save_stopped_by, units)
 
     def stop_lapsed(self, units: dict[UnitName, None]) -> None:
         """Stop those of the units whose ticket lease is ending, whether or not the log is current."""

@@ -424,6 +424,12 @@ class NodePermit:
         )
         self._saved.save(unit, record)
 
+    def save_stopped_by(self, unit: UnitName) -> None:
+        """Save why an instance is down, without reconcile(). A barrier needs no current state to stop it."""
+        view, cause = self._view, self._barriers.stopped_by.get(unit)
+        if cause and unit in view.specs and not (view.is_exclusive(unit) or view.is_floating(unit)):
+            self._saved.save(unit, replace(self._saved.run(unit), stopped_by=cause))
+
     # Queries and notifications from other components
 
     def note_stop(self, unit: UnitName, *, is_by_hand: bool) -> None:
