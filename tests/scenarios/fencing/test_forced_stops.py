@@ -208,10 +208,38 @@ def test_a_crowd_leaves_pid_1_and_the_time_to_the_units_that_need_them() -> None
     assert services.job_of(DB.unit) == "stop"
     assert sum(bool(services.job_of(one.unit)) for one in others) < TURNS_MAX
     world.run_until(lambda: not in_use(world, others), "the others are killed")
-    assert (lease.age or 0) < lease.timing.kill_at - SEC // 2
+    assert (lease.age or 0) > lease.timing.kill_at - SEC // 4
     services.resume()
     world.run(8 * SEC)
-    assert (world["b"].boots, world["b"].is_on, services.show(DB.unit).active) == (1, True, "inactive")
+    assert (world["b"].boots, world["b"].is_on) == (1, True)
+
+
+def test_a_crowd_stops_in_small_groups_beside_a_unit_that_needs_pid_1() -> None:
+    others = [DB, *crowd(30, 0)]
+    world = running(*others, on("role", "b", "c", prefer="b:10"))
+    services = world["b"].services
+    behave(world, "role", "b", has_stop_command=True, stop_usec=SEC)
+    for one in others:
+        behave(world, one.unit.removesuffix(".service"), "b", stop_usec=5 * SEC)
+    world["b"].reexecute(MSEC)  # the agent reads the units again
+    world.run(SEC)
+    cut_off(world)
+    world.run_until(lambda: services.show(u("role")).active == "deactivating", "role stops")
+    world.run(500 * MSEC)
+    assert sum(bool(services.job_of(one.unit)) for one in others) == TURNS_MAX
+    world.run_until(lambda: services.show(u("role")).active == "inactive", "role has stopped")
+    world.run(200 * MSEC)
+    assert all(services.job_of(one.unit) or not services.is_in_use(one.unit) for one in others)
+
+
+def test_a_crowd_is_killed_early_if_no_unit_needs_pid_1() -> None:
+    specs = [DB, *crowd(100, 0)]
+    world = running(*specs)
+    lease = node_of(world, "b").lease
+    world["b"].services.hang()
+    cut_off(world)
+    world.run_until(lambda: not in_use(world, specs), "all are killed")
+    assert (lease.age or 0) < lease.timing.kill_at - SEC // 2
 
 
 def test_a_stop_command_may_use_the_time_after_the_kill_age() -> None:

@@ -9,7 +9,7 @@ it lives, so every later start finds the closed gate. The kernel alone then show
 import asyncio
 import os
 import signal
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -30,6 +30,8 @@ from synod.model.unit_state import is_address
 
 DELAY_SEC: Final = 1.0
 """How long the read of a run is deferred, so that it does not delay the starts of dependents."""
+READERS: Final = 16
+"""The number of concurrent reads. A busy PID 1 answers all waiting calls between two batches of jobs."""
 
 
 def _birth(pid: int) -> bytes:
@@ -108,10 +110,14 @@ class Killer:
     async def _read_all(self) -> None:
         while self._unread:
             await asyncio.sleep(DELAY_SEC)
-            for unit in list(self._unread):
-                with suppress(SynodError, OSError):  # it stays unread
-                    await self._read(unit)
+            units = iter(list(self._unread))
+            await asyncio.gather(*(self._read_some(units) for _ in range(min(READERS, len(self._unread)))))
         self._is_reading = False
+
+    async def _read_some(self, units: Iterator[UnitName]) -> None:
+        for unit in units:
+            with suppress(SynodError, OSError):  # it stays unread
+                await self._read(unit)
 
     async def _read(self, unit: UnitName) -> None:
         if (token := self._unread.get(unit)) is None:

@@ -38,6 +38,8 @@ TURNS_MAX: Final = 20
 """The most killable units whose stop jobs PID 1 has yet to begin. Each delays the other units."""
 STOP_USEC: Final = Usec(10 * USEC_PER_MSEC)
 """The least time that the stop of a unit and its hold costs PID 1."""
+KILL_USEC: Final = Usec(USEC_PER_MSEC)
+"""The time that the kill of a unit takes on a busy machine, with its proof."""
 
 
 class ForcedStops:
@@ -79,7 +81,6 @@ class ForcedStops:
         """When the units that are left are killed next."""
         if not any(map(self._is_left, self._stopping)) or (kill_at := self.kill_at) is None:
             return None
-        # The exits occupy PID 1 for seconds, so the units that need it get the first half of the time.
         timing = self._lease.timing
         lead = (timing.kill_at - timing.stop_at) // 2 if len(self._killable) > TURNS_MAX else 0
         return max(Usec(kill_at - lead), self._repeat_at)
@@ -113,10 +114,19 @@ class ForcedStops:
         is_known = any(one.local or one.remote or one.shared for one in reports)
         return is_known or any(map(holds_data, followed_by(view, unit)))
 
+    def _is_pid1_needed(self) -> bool:
+        """Whether a unit is left that may not be killed early."""
+        return any(self._is_left(unit) for unit in self._stopping if not self._killable.get(unit))
+
     def _give_turns(self) -> None:
         view, waiting = self._view, self._awaiting_turn
-        held = (unit for unit in self._turns if view.observed(hold_of(unit)).active == "active")
-        self._turns = list(filter(view.jobs.is_being_stopped, held))
+        # Holds that wait for the same dependent end together, which would keep PID 1 from the other units.
+        is_shared = self._is_pid1_needed()
+        self._turns = [
+            unit
+            for unit in filter(view.jobs.is_being_stopped, self._turns)
+            if (is_shared and self._killable.get(unit)) or view.observed(hold_of(unit)).active == "active"
+        ]
         free = max(TURNS_MAX - len(self._turns), 0) if view.must_stop_exclusive else len(waiting)
         for unit in dict.fromkeys([*list(waiting)[:free], *filter(waiting.__contains__, view.lapsed)]):
             del waiting[unit]
@@ -137,7 +147,9 @@ class ForcedStops:
         self._repeat_at = min(self._repeat_at, kill_at)
         early = [unit for unit in left if self._killable.get(unit)]
         surplus = {unit for unit in early if view.observed(unit).active == "active"}
-        is_hopeless = view.now + (len(surplus) - TURNS_MAX) * STOP_USEC >= kill_at
+        # The exits occupy PID 1 for seconds, so they come as late as possible while another unit needs it.
+        each = KILL_USEC if self._is_pid1_needed() else STOP_USEC
+        is_hopeless = view.now + (len(surplus) - TURNS_MAX) * each >= kill_at
         self.kill([unit for unit in early if unit in self._overdue or (is_hopeless and unit in surplus)])
 
     def kill(self, units: Sequence[UnitName], *, spared: frozenset[UnitName] = frozenset()) -> None:
