@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A reset is the last resort when a lease runs out, and only a running watchdog makes the lease a proof."""
 
+from dataclasses import replace
+
 import pytest
 
 from simtest.world import CheckedWorld
@@ -214,22 +216,34 @@ def test_a_crowd_leaves_pid_1_and_the_time_to_the_units_that_need_them() -> None
     assert (world["b"].boots, world["b"].is_on) == (1, True)
 
 
-def test_a_crowd_stops_in_small_groups_beside_a_unit_that_needs_pid_1() -> None:
-    others = [DB, *crowd(30, 0)]
-    world = running(*others, on("role", "b", "c", prefer="b:10"))
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize("keys", [(), ("after",), ("requires", "after")])
+def test_a_crowd_stops_after_a_unit_that_needs_pid_1_unless_it_requires_that(keys: tuple[str, ...]) -> None:
+    others = [DB, *(replace(one, **dict.fromkeys(keys, (u("role"),))) for one in crowd(TURNS_MAX, 0))]
+    world = running(on("role", "b", "c", prefer="b:10"), *others)
     services = world["b"].services
-    behave(world, "role", "b", has_stop_command=True, stop_usec=SEC)
-    for one in others:
-        behave(world, one.unit.removesuffix(".service"), "b", stop_usec=5 * SEC)
+    behave(world, "role", "b", has_stop_command=True, stop_usec=500 * MSEC)
     world["b"].reexecute(MSEC)  # the agent reads the units again
     world.run(SEC)
     cut_off(world)
     world.run_until(lambda: services.show(u("role")).active == "deactivating", "role stops")
-    world.run(500 * MSEC)
-    assert sum(bool(services.job_of(one.unit)) for one in others) == TURNS_MAX
-    world.run_until(lambda: services.show(u("role")).active == "inactive", "role has stopped")
     world.run(200 * MSEC)
-    assert all(services.job_of(one.unit) or not services.is_in_use(one.unit) for one in others)
+    assert in_use(world, others) == (1 if "requires" in keys else len(others))
+    world.run(5 * SEC)
+    assert (world["b"].boots, world["b"].is_on) == (1, True)
+    assert {services.show(one.unit).active for one in others} == {"inactive"}
+
+
+def test_a_unit_that_needs_pid_1_does_not_wait_for_the_turn_of_another() -> None:
+    others = [DB, *crowd(TURNS_MAX, 0)]
+    world = running(replace(on("role", "b", "c", prefer="b:10"), stop_after=(others[-1].unit,)), *others)
+    behave(world, "role", "b", has_stop_command=True, stop_usec=SEC)
+    world["b"].reexecute(MSEC)  # the agent reads the units again
+    world.run(SEC)
+    cut_off(world)
+    world.run(8 * SEC)
+    assert (world["b"].boots, world["b"].is_on) == (1, True)
+    assert {world["b"].services.show(one.unit).active for one in others} == {"inactive"}
 
 
 def test_a_crowd_is_killed_early_if_no_unit_needs_pid_1() -> None:

@@ -6,8 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Final, NamedTuple
 
-from bench.width.testbed import SPARE, Testbed
-from synod.agent.local.linter import LINT_SEC
+from bench.width.testbed import FILES_SEC, SPARE, Testbed
 from synod.base.exits import ExitStatus
 
 
@@ -55,15 +54,13 @@ _EDIT: Final = "printf '[X-Synod]\\nPriority=1\\n'"
 _TOKEN: Final = "synodctl -q token"
 _JOIN: Final = 'synodctl join node1 --token "$1"'
 _PENDING, _TIMEOUT = ExitStatus.CHANGES_PENDING, ExitStatus.TIMEOUT
-_FILES_SEC: Final = LINT_SEC + 1
-"""The agents check changed files after a pause."""
 _UP: Final = Testbed.is_up
 _WHOLE: Final = Testbed.is_whole
 
 INSTALL: Final = Stage("install", (
     Row("verify_new", "synodctl verify units/*"),
     Row("plan_new", "synodctl plan units", status=_PENDING),
-    Row("apply_new", "synodctl apply --all-nodes units", quiet_sec=_FILES_SEC),
+    Row("apply_new", "synodctl apply --all-nodes units", quiet_sec=FILES_SEC),
     Row("start_all", f"synodctl start {_EVERY}", until=_UP, quiet_sec=2),
 ))  # fmt: skip
 STAGES: Final = (
@@ -155,13 +152,13 @@ STAGES: Final = (
         Row("restore", "synodctl restore --yes same.backup", before="synodctl backup same.backup"),
     )),
     Stage("files", (
-        Row("apply_one", "synodctl apply --all-nodes one", quiet_sec=_FILES_SEC),
-        Row("edit", f"{_EDIT} | synodctl edit --stdin spare", quiet_sec=_FILES_SEC),
-        Row("revert", "synodctl revert spare", quiet_sec=_FILES_SEC),
-        Row("enable", "synodctl enable spare", quiet_sec=_FILES_SEC),
-        Row("disable", "synodctl disable spare", quiet_sec=_FILES_SEC),
-        Row("mask", "synodctl mask spare", quiet_sec=_FILES_SEC),
-        Row("unmask", "synodctl unmask spare", quiet_sec=_FILES_SEC),
+        Row("apply_one", "synodctl apply --all-nodes one", quiet_sec=FILES_SEC),
+        Row("edit", f"{_EDIT} | synodctl edit --stdin spare", quiet_sec=FILES_SEC),
+        Row("revert", "synodctl revert spare", quiet_sec=FILES_SEC),
+        Row("enable", "synodctl enable spare", quiet_sec=FILES_SEC),
+        Row("disable", "synodctl disable spare", quiet_sec=FILES_SEC),
+        Row("mask", "synodctl mask spare", quiet_sec=FILES_SEC),
+        Row("unmask", "synodctl unmask spare", quiet_sec=FILES_SEC),
     )),
     Stage("nodes", (
         Row("drain", "synodctl drain --wait node3", until=_UP, quiet_sec=2),
@@ -169,14 +166,14 @@ STAGES: Final = (
         Row("set_property", "synodctl set-property Strategy=balanced"),
         Row("rebalance_dry_run", "synodctl rebalance --dry-run", status=_PENDING),
         Row("rebalance", "synodctl rebalance --yes", until=_UP, quiet_sec=2),
-        Row("agent_restart", "systemctl restart synod", node="node2", until=_WHOLE, quiet_sec=_FILES_SEC),
+        Row("agent_restart", "systemctl restart synod", node="node2", until=_WHOLE, quiet_sec=FILES_SEC),
     )),
     Stage("failover", (
         Row("failover", lambda bed: bed.cluster.cut_power("node3"), until=_UP, quiet_sec=5),
-        Row("boot", lambda bed: bed.cluster.power_on(["node3"]), until=_WHOLE, quiet_sec=_FILES_SEC),
+        Row("boot", lambda bed: bed.cluster.power_on(["node3"]), until=_WHOLE, quiet_sec=FILES_SEC),
     )),
     Stage("members", (
-        Row("join", _JOIN, node=SPARE, before=_TOKEN, until=Testbed.has_joined, quiet_sec=_FILES_SEC),
+        Row("join", _JOIN, node=SPARE, before=_TOKEN, until=Testbed.has_joined, quiet_sec=FILES_SEC),
         Row("set_role", f"synodctl set-role {SPARE} satellite"),
         Row("leave", "synodctl leave --yes", node=SPARE, until=_UP, quiet_sec=2),
         Row("remove", f"synodctl remove {SPARE}"),

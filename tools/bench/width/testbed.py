@@ -14,6 +14,8 @@ from bench.width.figures import Cost
 from harness import turns, usage
 from harness.cluster import NODES, UNIT_DIRECTORY, Cluster, archive, join_all
 from simtest.shapes import Unit
+from synod.agent.local.data import LAST_SEC
+from synod.agent.local.linter import LINT_SEC
 from synod.lab import fence
 from synod.lab.process import LabError
 
@@ -23,13 +25,16 @@ DIRECTORY: Final = "/srv/width"
 """The working directory of the rows, with the ``inputs``."""
 LIMIT_SEC: Final = 300
 """For a command, for its effect, and for the nodes to come to rest."""
+FILES_SEC: Final = LINT_SEC + 1
+"""The agents check changed files after a pause."""
 
 _GROUPS: Final = {"all": "", "agents": usage.AGENT, "pid1": usage.MANAGER}
 _PROBE_SEC: Final = 0.01
 _WINDOW_SEC: Final = 0.4
 _BUSY_SHARE: Final = 0.1
 """Of a processor, for all nodes together, beyond their idle rate."""
-_IDLE_SEC: Final = 3.0
+_IDLE_SEC: Final = LAST_SEC
+"""The longest period of the work of idle nodes."""
 _IDLE_SHARE_MAX: Final = 0.5
 """Of a processor, for all nodes together, until their idle rate is known."""
 _NETWORK: Final = """[Unit]
@@ -94,7 +99,7 @@ class Testbed:
     def calibrate(self) -> float:
         """Measure what the idle nodes use, which later costs leave out. Return the agents' share."""
         self._idle = Counter(all=_IDLE_SHARE_MAX)
-        self.rest(_IDLE_SEC)
+        self.rest(FILES_SEC)
         before = self._counters()
         time.sleep(_IDLE_SEC)
         self._idle = Counter({group: used / _IDLE_SEC for group, used in self._since(before).items()})
@@ -130,14 +135,18 @@ class Testbed:
 
     def rest(self, quiet_sec: float) -> bool:
         """Wait until the nodes have been idle for some time; return False after LIMIT_SEC."""
-        since = begin = time.monotonic()
-        while time.monotonic() < begin + LIMIT_SEC:
-            before, start = self._counters(), time.monotonic()
+        samples = [(time.monotonic(), self._counters())]
+
+        def is_idle_since(at: float, counters: dict[tuple[str, str], float]) -> bool:
+            return self._since(counters)["all"] <= (time.monotonic() - at) * (self._idle["all"] + _BUSY_SHARE)
+
+        while time.monotonic() < samples[0][0] + LIMIT_SEC:
             time.sleep(_WINDOW_SEC)
-            if self._since(before)["all"] > (time.monotonic() - start) * (self._idle["all"] + _BUSY_SHARE):
-                since = time.monotonic()
-            elif time.monotonic() - since >= quiet_sec:
+            # On average, because idle nodes have periodic work.
+            early = [one for one in samples if one[0] <= time.monotonic() - quiet_sec]
+            if early and is_idle_since(*early[-1]) and is_idle_since(*samples[-1]):
                 return True
+            samples.append((time.monotonic(), self._counters()))
         return False
 
     def _counters(self) -> dict[tuple[str, str], float]:

@@ -7,8 +7,8 @@ would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7). 
 spare it that, for the first half of the time that is left until the reset.
 
 The host can end a *killable* unit and prove its end without PID 1 (docs/safety.md, 3.24). The others need
-PID 1, so the killable ones must not occupy it: they take *turns* to get their stop jobs. If more of them are
-left than PID 1 could stop until the kill age, those without data are killed earlier.
+PID 1, so the killable ones must not occupy it: they take *turns* to get their stop jobs. In a *crowd* of more
+than TURNS_MAX, those without data come last, and are killed early if PID 1 could not stop them in time.
 
 Invariants:
 
@@ -20,6 +20,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -115,20 +116,22 @@ class ForcedStops:
         return is_known or any(map(holds_data, followed_by(view, unit)))
 
     def _is_pid1_needed(self) -> bool:
-        """Whether a unit is left that may not be killed early."""
-        return any(self._is_left(unit) for unit in self._stopping if not self._killable.get(unit))
+        """Whether a unit is left that is not killable, or that has data and has not begun to stop."""
+        return any(
+            unit not in self._killable or self._view.observed(unit).active == "active"
+            for unit in self._stopping
+            if not self._killable.get(unit) and self._is_left(unit)
+        )
 
     def _give_turns(self) -> None:
         view, waiting = self._view, self._awaiting_turn
-        # Holds that wait for the same dependent end together, which would keep PID 1 from the other units.
-        is_shared = self._is_pid1_needed()
-        self._turns = [
-            unit
-            for unit in filter(view.jobs.is_being_stopped, self._turns)
-            if (is_shared and self._killable.get(unit)) or view.observed(hold_of(unit)).active == "active"
-        ]
+        held = (unit for unit in self._turns if view.observed(hold_of(unit)).active == "active")
+        self._turns = list(filter(view.jobs.is_being_stopped, held))
         free = max(TURNS_MAX - len(self._turns), 0) if view.must_stop_exclusive else len(waiting)
-        for unit in dict.fromkeys([*list(waiting)[:free], *filter(waiting.__contains__, view.lapsed)]):
+        due = list(islice(waiting, free))
+        if view.must_stop_exclusive and len(self._killable) > TURNS_MAX and self._is_pid1_needed():
+            due = [unit for unit in due if not self._killable[unit]]
+        for unit in dict.fromkeys([*due, *filter(waiting.__contains__, view.lapsed)]):
             del waiting[unit]
             self._turns.append(unit)
             view.outbox.enqueue([unit])
@@ -184,13 +187,17 @@ class ForcedStops:
             del self._overdue[unit]
             self._ended.pop(unit, None)
             view.outbox.enqueue([unit])
-        if self._awaiting_turn:
-            self._give_turns()
         self.freezing.reconcile(self._stopping)
-        if not view.must_stop_exclusive:
+        if view.must_stop_exclusive:
+            self._follow_stops()
+        else:
             self._stopping.clear()
             self._incomplete.clear()
-            return
+        if self._awaiting_turn:
+            self._give_turns()
+
+    def _follow_stops(self) -> None:
+        view = self._view
         granted = dict.fromkeys(self._granted())
         # An agent that has never renewed the lease cannot know which units its predecessor has stopped.
         is_inherited = self._lease.age is None and self._reset_at() is not None
