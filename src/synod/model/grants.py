@@ -266,6 +266,7 @@ def observe(
             # Do not wait for Release.was_up: the agent that saw the unit up may exit before it sends that.
             is_granted = row.grant_on(command.node) is not None
             row.has_been_up = row.has_been_up or (is_granted and observation.active in UP_STATES)
+    transaction.end_report()
     return tuple(dict.fromkeys((*(one.unit for one in command.observations), *transaction.touched)))
 
 

@@ -30,6 +30,10 @@ PROVIDERS_LEVEL: Final = 2
 """The feature level from which the log records who has stopped a unit, for providers.py."""
 LOST_PROVIDER_LEVEL: Final = 3
 """The feature level from which the stop of a unit on a lost node reaches its dependents without a proof."""
+JOINT_LEVEL: Final = 3
+"""The feature level from which an entry walks the graph once for all its units, instead of once for each."""
+REASON_CHARACTERS_MAX: Final = 1000
+"""A reason quotes those of the providers, so layers of RequiresAny= would make it grow exponentially."""
 
 
 def stopping_cause(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
@@ -204,8 +208,9 @@ class Transaction:
         self._causes: tuple[UnitName, ...] = ()
         self._loose: dict[UnitName, None] = {}
         """The units that settle() must check, because they may be unneeded or upheld."""
-        self._free: set[UnitName] = set()
-        """Units for which _are_free() has been true. A report has many units of the same chain."""
+        self._up: dict[UnitName, None] = {}
+        self._served: dict[UnitName, None] = {}
+        """What came_up() and serves() have left to end_report()."""
         self.touched: dict[UnitName, None] = {}
 
     # Start and stop requests
@@ -222,19 +227,20 @@ class Transaction:
         self.stop_conflicts(units)
         return refusal
 
-    def start_together(self, units: Iterable[UnitName]) -> str:
+    def start_together(self, units: Collection[UnitName]) -> str:
         """Like start() for each unit. If any cannot start, or two conflict, only return the reason."""
         reached: dict[UnitName, None] = {}
-        clear: dict[UnitName, None] = {}  # nothing that these units pull in can be an obstacle
+        ruled_out: dict[UnitName, str] = {}
+        if self.level >= JOINT_LEVEL:
+            reached = self._rule_out(units, ruled_out, is_patient=False)
         for unit in units:
-            found = self._reach(unit, clear)
-            if any(map(self._may_be_obstacle, found)):
+            if unit in ruled_out:
+                return ruled_out[unit]
+            if self.level < JOINT_LEVEL:
                 found, refusal = self._agree(unit, is_patient=False)
                 if refusal:
                     return refusal
-            else:
-                clear |= found
-            reached |= found
+                reached |= found
         for name in reached:
             for other in self._edges.conflicts.get(name, ()):
                 if other in reached:
@@ -343,29 +349,29 @@ class Transaction:
 
     def came_up(self, row: Row) -> None:
         """Handle the first instance of a per-node unit coming up, which needs no start request."""
-        if not self._are_free([row.unit]):
-            self.release_stopped_with([row.unit])
-        self._uphold_again(row)
-        self.settle()
+        self._up[row.unit] = None
+        if self.level < JOINT_LEVEL:
+            self.end_report()
 
     def serves(self, row: Row) -> None:
         """Handle a provider coming up, for the units that list it in RequiresAny=."""
-        users = (self._rows[name].spec for name in self._edges.needed_by.get(row.unit, ()))
-        choosers = [spec.unit for spec in users if spec is not None and row.unit in spec.requires_any]
-        if not self._are_free(choosers):
-            self._note_survivors(choosers)
-        self.settle()
+        self._served[row.unit] = None
+        if self.level < JOINT_LEVEL:
+            self.end_report()
 
-    def _are_free(self, units: list[UnitName]) -> bool:
-        """Whether no stop has marked these units, nor any that stop with them."""
-        free = self._free
-        rows = list(
-            propagate_stop(self._rows, self._edges, units, lambda row: row.unit not in free, is_choosy=False)
+    def end_report(self) -> None:
+        """Release what the units that have come up keep down. A report may have a whole chain of them."""
+        up, served, self._up, self._served = self._up, self._served, {}, {}
+        self.release_stopped_with(up)
+        for unit in up:
+            self._uphold_again(self._rows[unit])
+        users = dict.fromkeys(name for unit in served for name in self._edges.needed_by.get(unit, ()))
+        specs = filter(None, (self._rows[name].spec for name in users))
+        self._note_survivors(
+            [spec.unit for spec in specs if any(one in served for one in spec.requires_any)]
         )
-        if any(row.stopping or row.stopped_with for row in rows):
-            return False
-        free.update(row.unit for row in rows)
-        return True
+        if up or served:
+            self.settle()
 
     def went_down(self, row: Row, *, has_failed: bool) -> None:
         """Start the OnFailure= or OnSuccess= units of a unit that exited, even if it is being restarted."""
@@ -441,7 +447,7 @@ class Transaction:
         upholders = self._edges.upheld_by.get(unit, ())
         if self._rows[unit].is_left_alone or not any(map(self._is_under_way, upholders)):
             return False
-        conflicts = (name for other in self._reach(unit, {}) for name in self._conflicts(other))
+        conflicts = (name for other in self._reach([unit], {}) for name in self._conflicts(other))
         return all(self._rows[name].desired is Desired.STOPPED for name in conflicts)
 
     # The units that a start reaches
@@ -464,19 +470,37 @@ class Transaction:
         """
         ruled_out: dict[UnitName, str] = {}
         while True:
-            found = self._reach(unit, ruled_out)
+            if self.level >= JOINT_LEVEL:
+                found = self._rule_out([unit], ruled_out, is_patient=is_patient)
+            else:
+                found = self._reach([unit], ruled_out)
+            if unit in ruled_out:
+                return {}, ruled_out[unit]
             name, reason = self._first_obstacle(found, ruled_out, is_patient=is_patient)
             if not reason:
                 return found, ""
-            if name == unit:
-                return {}, reason
             ruled_out[name] = reason
 
-    def _reach(
-        self, unit: UnitName, ruled_out: Container[UnitName], *, is_strict: bool = False
+    def _rule_out(
+        self, units: Collection[UnitName], ruled_out: dict[UnitName, str], *, is_patient: bool
     ) -> dict[UnitName, None]:
-        """List a unit and the units that it pulls in: required units first, or only, if ``is_strict``."""
-        found: dict[UnitName, None] = {unit: None}
+        """Add all units with an _obstacle() to ``ruled_out``, and return the _reach() that remains."""
+        while True:
+            found, count = self._reach(units, ruled_out), len(ruled_out)
+            queue = list(found)
+            for name in queue:
+                is_open = name in found and name not in ruled_out
+                if is_open and (reason := self._obstacle(name, found, ruled_out, is_patient=is_patient)):
+                    ruled_out[name] = reason
+                    queue += self._edges.needed_by.get(name, ())
+            if len(ruled_out) == count:
+                return found
+
+    def _reach(
+        self, units: Iterable[UnitName], ruled_out: Container[UnitName], *, is_strict: bool = False
+    ) -> dict[UnitName, None]:
+        """List units and those that they pull in: required units first, or only, if ``is_strict``."""
+        found: dict[UnitName, None] = dict.fromkeys(units)
         for is_firm in (True,) if is_strict else (True, False):
             queue = list(found)
             for current in queue:
@@ -491,10 +515,25 @@ class Transaction:
                         queue.append(name)
         return found
 
-    def _may_be_obstacle(self, unit: UnitName) -> bool:
-        """Whether _first_obstacle() may be the first to rule out this unit, or another because of it."""
-        row = self._rows[unit]
-        return row.is_masked or unit in self._edges.conflicts or bool(row.spec and row.spec.requisite)
+    def _obstacle(
+        self,
+        unit: UnitName,
+        found: dict[UnitName, None],
+        ruled_out: dict[UnitName, str],
+        *,
+        is_patient: bool,
+    ) -> str:
+        """Return why a unit cannot start, whichever side wins a conflict, or ""."""
+        spec, half = self._rows[unit].spec, REASON_CHARACTERS_MAX // 2
+        if self._rows[unit].is_masked:
+            return masked(unit)
+        if spec is not None and ruled_out and (lack := self._lack(spec, ruled_out)):
+            return lack if len(lack) <= REASON_CHARACTERS_MAX else f"{lack[:half]} ... {lack[-half:]}"
+        for other in spec.requisite if spec is not None and not is_patient else ():
+            is_started = other in found and other not in ruled_out
+            if not is_started and not self._is_under_way(other) and not self._runs_freely(other):
+                return f"{unit} needs {other} to run already (Requisite=), and it does not"
+        return ""
 
     def _first_obstacle(
         self, found: dict[UnitName, None], ruled_out: dict[UnitName, str], *, is_patient: bool
@@ -502,14 +541,8 @@ class Transaction:
         """Return the first unit that cannot start together with the units before it, and the reason."""
         earlier: dict[UnitName, None] = {}
         for name in found:
-            spec = self._rows[name].spec
-            if self._rows[name].is_masked:
-                return name, masked(name)
-            if spec is not None and ruled_out and (lack := self._lack(spec, ruled_out)):
-                return name, lack
-            for other in spec.requisite if spec is not None and not is_patient else ():
-                if other not in found and not self._is_under_way(other) and not self._runs_freely(other):
-                    return name, f"{name} needs {other} to run already (Requisite=), and it does not"
+            if reason := self._obstacle(name, found, ruled_out, is_patient=is_patient):
+                return name, reason
             for other in self._edges.conflicts.get(name, ()):
                 if other in earlier:
                     return self._loser(other, name, start=next(iter(found)))
@@ -523,7 +556,7 @@ class Transaction:
         """
         specs = filter(None, (self._rows[first].spec, self._rows[second].spec))
         naming = [spec.unit for spec in specs if first in spec.conflicts or second in spec.conflicts]
-        is_beaten = naming == [second] and first not in self._reach(start, {}, is_strict=True)
+        is_beaten = naming == [second] and first not in self._reach([start], {}, is_strict=True)
         loser, winner = (first, second) if is_beaten else (second, first)
         return loser, f"{loser} conflicts with {winner}, and the request would start both"
 
@@ -553,7 +586,6 @@ class Transaction:
 
         A grant counts as well: its node may be lost after the start, and before its report.
         """
-        self._free.clear()
         if self.level >= PROVIDERS_LEVEL:
             row.stopping |= {grant.node: row.unit for grant in row.grants.values()}
         for one in propagate_stop(self._rows, self._edges, [row.unit], may_run):
@@ -581,7 +613,6 @@ class Transaction:
             # A per-node instance may run whatever the desired state is.
             if row.is_wanted or not row.spec.is_exclusive:
                 row.stopped_with[by.unit] = by.revision
-                self._free.clear()
                 self.touched[name] = None
 
     # Triggered starts, upheld units and conflicts

@@ -233,7 +233,7 @@ class DesiredStateProposer:
 
     def _leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
         state = self._view.state
-        return Transaction(state.rows, state.edges, state.applied).leaves_out(unit, provider)
+        return Transaction(state.rows, state.edges, state.applied, state.level).leaves_out(unit, provider)
 
     def break_tie(self, gate: PendingGate) -> None:
         """Let the log decide between two conflicting starts: the later entry wins."""
