@@ -11,7 +11,10 @@ import pytest
 from simtest.world import CheckedWorld
 from synod.agent.member.runtime import TimedNode
 from synod.api.problems import list_problems
+from synod.base.exits import ExitStatus
 from synod.base.messages import MessageId
+from synod.engine.administration import Administration
+from synod.engine.alarms import LocalAlarms
 from synod.engine.cluster import planning
 from synod.engine.context.defects import UnsettledError
 from synod.engine.context.stops import Stops
@@ -388,3 +391,31 @@ def test_a_defect_that_was_not_planted_fails_the_simulation(monkeypatch) -> None
     plant(monkeypatch, LifeCycle, "advance")
     with pytest.raises(PlantedError):
         touch(world)
+
+
+def fail(*_: object) -> None:
+    raise PlantedError("planted")
+
+
+@pytest.mark.parametrize("component", [planning.Planning, LocalAlarms])
+def test_a_defect_outside_the_work_for_units_stops_no_unit(component, monkeypatch) -> None:
+    world = running()
+    order = Order(world)
+    with monkeypatch.context() as patch:
+        patch.setattr(component, "reconcile", fail)
+        touch(world)
+        world.run(15 * SEC)
+    assert moves(order) == []
+    assert all(any(component.__name__ in text for text in problems(world, node)) for node in "abc")
+    assert systemctl(world, "c", "start", "late").status == 0
+
+
+def test_a_defect_in_a_request_without_a_unit_fails_only_that(monkeypatch) -> None:
+    world = running()
+    order = Order(world)
+    monkeypatch.setattr(Administration, "acknowledge", fail)
+    for node in "abc":
+        assert synodctl(world, node, Acknowledge(indexes=())).status == ExitStatus.OUTCOME_UNKNOWN
+        assert any("fail a request" in text for text in problems(world, node))
+    assert systemctl(world, "c", "start", "late").status == 0
+    assert moves(order, "late") == []

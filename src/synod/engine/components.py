@@ -106,6 +106,13 @@ class Timed(Protocol):
         """Do that work."""
 
 
+class Dispensable(Protocol):
+    """A component that only proposes entries and replies to clients, so that no safety rests on it."""
+
+    def reconcile(self) -> None:
+        """Do its pending work."""
+
+
 class Components:
     """The components of one node. ``Node`` describes the arguments."""
 
@@ -373,6 +380,16 @@ class Components:
         )
         self.site_clients: Final = SiteClients(view, self.proposals)
 
+        self.dispensable: Final[tuple[Dispensable, ...]] = (
+            self.moves,
+            self.remote_jobs,
+            self.admission,
+            self.site_clients,
+            self.administration,
+            self.delays,
+            self.planning,
+        )
+        """The last components of a round, in their order."""
         self._computed: Final[tuple[Timed, ...]] = (
             self.ticket_leases,
             self.lease,

@@ -14,7 +14,8 @@ An event that only the log handles, such as a heartbeat, skips these rounds if t
 messages and no timer of a component has expired. So does gossip about a peer on a child.
 
 An exception in the work for a single unit sets it aside (context/defects.py), and one in applying an entry
-leaves that entry out (cluster/replica.py). Any other ends the agent.
+leaves that entry out (cluster/replica.py). One in a request fails it, and one in a Dispensable component
+skips that. Any other ends the agent.
 
 Invariants:
 
@@ -29,7 +30,7 @@ Invariants:
 """
 
 from collections import Counter
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Final, assert_never
@@ -49,7 +50,7 @@ from synod.engine.cluster.replica import (
 )
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.cluster.voters import first_voters
-from synod.engine.components import Components
+from synod.engine.components import Components, Dispensable
 from synod.engine.context.budget import UNITS_MAX
 from synod.engine.context.defects import is_confinable
 from synod.engine.context.timers import Action
@@ -61,7 +62,15 @@ from synod.engine.peer_router import PeerRouter
 from synod.engine.protocol import events
 from synod.engine.protocol.effects import Effect, LogClosed, Reply
 from synod.engine.protocol.messages import LeaseReply
-from synod.engine.protocol.requests import HoldRequest, Request
+from synod.engine.protocol.requests import (
+    ConfirmOff,
+    FenceNode,
+    HoldRequest,
+    Leave,
+    LeaveForShutdown,
+    Request,
+    StopAgent,
+)
 from synod.engine.request_router import route_request
 from synod.engine.unit_router import UnitRouter
 from synod.engine.units.instance import RunState
@@ -97,6 +106,12 @@ from synod.model.state import Change, ClusterState
 
 ROUNDS_MAX: Final = 10_000
 """The limit on rounds in one step. The work that an event causes is finite, so reaching it is a defect."""
+_VITAL: Final = (ConfirmOff, FenceNode, Leave, LeaveForShutdown, StopAgent)
+"""The requests that act on fencing or the watchdog, whose state must not be left half changed."""
+
+
+def _skipped(component: object) -> str:
+    return f"skip some of its work ({type(component).__name__})"
 
 
 class Node:
@@ -442,17 +457,21 @@ class Node:
                 assert_never(event)
 
     def _serve(self, client: int, request: Request) -> None:
-        """Handle a request. After a defect about its unit, fail it, but let a stop proceed."""
+        """Handle a request. After a defect, fail it, but let a stop proceed."""
         view, unit = self.view, getattr(request, "unit", None)
         try:
             route_request(view, self._components, client, request, quorum_problem=self.quorum_problem)
         except Exception as error:
-            if unit is None or not is_confinable(error):
+            if isinstance(request, _VITAL) or not is_confinable(error):
                 raise
-            view.defects.blame((unit,), error)
+            if unit is None:
+                text = view.defects.warn(error, "fail a request")
+            else:
+                view.defects.blame((unit,), error)
+                text = view.defects.aside[unit]
             self._handle(events.ClientGone(client=client))
             status = ExitStatus.SUCCESS if isinstance(request, HoldRequest) else ExitStatus.OUTCOME_UNKNOWN
-            view.outbox.put(Reply(client=client, status=status, text=view.defects.aside[unit]))
+            view.outbox.put(Reply(client=client, status=status, text=text))
 
     def _tick(self) -> None:
         now, deadline = self.view.now, self.log_core.deadline
@@ -468,6 +487,9 @@ class Node:
         """Call an action. If its key is a component and a unit, a defect sets that unit aside."""
         if isinstance(key, tuple) and key[-1] in self.view.specs:
             with self.view.defects.confine(key[-1]):
+                action()
+        elif (owner := key[0] if isinstance(key, tuple) else key) in self._components.dispensable:
+            with self.view.defects.tolerate(_skipped(owner)):
                 action()
         else:
             action()
@@ -597,7 +619,7 @@ class Node:
         components.floating.reconcile()
         components.stop_failures.proofs.reconcile()
         components.elections.reconcile()
-        components.provider_starts.reconcile()
+        self._reconcile_dispensable((components.provider_starts,))
 
         components.unresponsive.reconcile()
         components.lag.reconcile()
@@ -629,7 +651,7 @@ class Node:
             components.peers.replayed()
         # After the watchdog, which must be disarmed before a pause is confirmed.
         components.pause.reconcile()
-        components.alarms.reconcile()
+        self._reconcile_dispensable((components.alarms,))
 
         components.fencing.review_held()
         components.manual_fencing.reconcile()
@@ -638,13 +660,7 @@ class Node:
         components.switch_off.reconcile()
         components.tiebreak.reconcile()
 
-        components.moves.reconcile()
-        components.remote_jobs.reconcile()
-        components.admission.reconcile()
-        components.site_clients.reconcile()
-        components.administration.reconcile()
-        components.delays.reconcile()
-        components.planning.reconcile()
+        self._reconcile_dispensable(components.dispensable)
         self._unit_router.discard_forgotten()
 
         self._peer_router.greet()
@@ -652,6 +668,15 @@ class Node:
         self.tiers.reconcile()
         # Earlier rounds have applied every committed entry, so the state is that of the commit index.
         self._compaction.reconcile(self.log_core.commit_index)
+
+    def _reconcile_dispensable(self, components: Iterable[Dispensable]) -> None:
+        for component in components:
+            try:
+                component.reconcile()
+            except Exception as error:
+                if not is_confinable(error):
+                    raise
+                self.view.defects.warn(error, _skipped(component))
 
     # Effects of the log (the Consumer protocol of cluster/log_adapter.py)
 

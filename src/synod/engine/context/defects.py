@@ -91,13 +91,17 @@ class Defects:
         """Like confine(), for work that the node can do without. The argument is that of warn()."""
         return Confinement(self, self._blocks, (), consequence)
 
-    def warn(self, error: BaseException, consequence: str) -> None:
-        """Name a defect in the health until the agent ends. ``consequence`` follows the node's name."""
+    def warn(self, error: BaseException, consequence: str) -> str:
+        """Name a defect in the health until the agent ends, and return that text.
+
+        ``consequence`` follows the node's name.
+        """
         text = (
             f"A defect of Synod ({self.report(error)}) has made {self._me} {consequence}. See the journal "
             "there; a restart of synod.service clears this warning."
         )
         self.warnings[text] = None
+        return text
 
     def confine_each(
         self, units: Collection[UnitName], work: Callable[[Collection[UnitName]], object]
