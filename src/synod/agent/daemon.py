@@ -60,6 +60,7 @@ from synod.host.runtime_files import GateFiles
 from synod.host.systemd.bus import Bus
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 from synod.log.wal.replay import RejoinRequiredError
+from synod.loop.tasks import defects
 
 RETRY_SEC: Final = 1.0
 """The interval between retries while PID 1 does not answer, or the agent cannot work."""
@@ -275,7 +276,7 @@ class Daemon:
 
     def warnings(self) -> list[str]:
         """Return the problems of this machine that will keep the agent from doing its work."""
-        found = self._startup.warning(), *self.annotations.warnings
+        found = self._startup.warning(), *self.annotations.warnings, *defects.values()
         return [*self._reserves.shortages(), *filter(None, found)]
 
     async def foreign_files(self, digests: Mapping[str, str]) -> list[str]:
@@ -353,7 +354,7 @@ class Daemon:
         networks.serve_peers(self.member.calls)
         survey.serve_peers(self, self.member.calls)
         self.member.start(sockets[0], sockets[1], settings.address, self._exclusions.put_nowait)
-        self.member.run_until_stopped(self._unit_monitor.shutdown_order.run())
+        self.member.run_optional("the order of the shutdown", self._unit_monitor.shutdown_order.run)
         self._reserves.keep_for(has_log=membership.log == EMBEDDED)
         self._notifier.status(f"node '{membership.node}' of cluster '{membership.cluster}'")
         # The boot may have ended since the query above, while there was no engine to get that event.

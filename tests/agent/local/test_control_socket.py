@@ -10,7 +10,13 @@ from pathlib import Path
 import pytest
 
 from synod.agent.local.control_socket import LINE_BYTES_MAX, Client, ControlServer
+from synod.base.exits import ExitStatus
 from synod.base.usec import Usec
+from synod.loop.tasks import defects, spawn
+
+
+async def fail() -> None:
+    raise KeyError("defect")
 
 
 class Recorder:
@@ -25,7 +31,9 @@ class Recorder:
     async def waiter(self, client: Client, verb: str, unit: str) -> None:
         self.asked.append(f"{verb} {unit}")
         self.has_asked.set()
-        if verb == "place":
+        if verb == "defect":
+            await fail()
+        elif verb == "place":
             client.status("waiting\nfor db.service")
             client.extend(Usec(5_000_000))
             client.answer(1, "no node may run it")
@@ -40,6 +48,9 @@ class Recorder:
             asyncio.get_running_loop().call_later(0.02, client.answer, 0, "up")
 
     async def method(self, client: Client, method: str, params: Mapping[str, object]) -> None:
+        if method == "defect":
+            spawn(fail(), client.fail)
+            return
         client.status("one moment")
         client.answer(8, "not quorate", {"method": method, "params": params})
 
@@ -126,3 +137,13 @@ async def test_only_who_waits_for_long_is_told_why(
     recorder: Recorder, tmp_path: Path, unit: str, told: str
 ) -> None:
     assert await talk(tmp_path / "agent.sock", f"defer {unit}.service\n".encode()) == f"{told}exit 0 up\n"
+
+
+async def test_a_defect_ends_only_its_request(recorder: Recorder, tmp_path: Path) -> None:
+    """The waiter gets no reply, and so repeats its request."""
+    errors: list[object] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+    assert await talk(tmp_path / "agent.sock", b"defect db.service\n") == ""
+    assert "KeyError('defect')" in defects.popitem()[1]
+    reply = json.loads(await talk(tmp_path / "agent.sock", b'{"method": "defect"}\n'))
+    assert (reply["exit"], errors) == (ExitStatus.OUTCOME_UNKNOWN, [])

@@ -57,11 +57,11 @@ class EventService:
         node.apply_entry = self._events.apply_entry
         self._history = HistoryService(node, self._events, member.calls, paths.history, self._history_usec)
         self._diagnostics = Diagnostics(node.view.me, member.calls, shares_output=self._shares_output)
-        member.run_until_stopped(self._history.run())
+        member.run_optional("the history", self._history.run)
         member.observe(self._notice)
         lines = PlacementLines(node.view, self._events, journal)
         unit_monitor.job_done = lines.job_done
-        member.run_until_stopped(lines.run())
+        member.run_optional("the journal lines about placements", lines.run)
         member.observe(lines.notice)
 
     def _notice(self) -> None:

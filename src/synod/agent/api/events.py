@@ -59,7 +59,7 @@ class EventStreams:
         self._readers += 1
 
     async def _serve(self, client: Client, cursor: Cursor) -> None:
-        stream = spawn(self._stream(client, cursor))
+        stream = spawn(self._stream(client, cursor), client.fail)
         try:
             await client.wait_closed()
         finally:

@@ -87,7 +87,7 @@ class GroupService:
             self._observed = member
             member.observe(lambda: self._notice(member.node))
         self._reader = client
-        spawn(self._stream(member, client))
+        spawn(self._stream(member, client), client.fail)
         return PENDING
 
     def _notice(self, node: Node) -> None:

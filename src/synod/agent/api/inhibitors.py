@@ -10,13 +10,14 @@ is removed like any other.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.requests import Commit, Request
 from synod.host.held_sockets import PROBE_SEC, SocketFile
-from synod.loop.tasks import spawn
+from synod.loop.tasks import keep_trying, spawn
 from synod.model.inhibitors import RemoveInhibitor
 
 RETRY_SEC: Final = 0.5
@@ -39,7 +40,9 @@ class HolderWatch:
             self._tasks.pop(name).cancel()
         for name, inhibitor in inhibitors.items() if view.is_registered else ():
             if inhibitor.node == view.me and name not in self._tasks:
-                self._tasks[name] = spawn(self._watch(name))
+                self._tasks[name] = spawn(
+                    keep_trying("the removal of inhibitors", partial(self._watch, name))
+                )
 
     def stop(self) -> None:
         """Stop watching."""

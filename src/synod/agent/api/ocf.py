@@ -57,7 +57,7 @@ class OcfService:
     @serves(methods.OCF_PROGRAM)
     async def ocf_program(self, call: Call, params: OcfProgramParams) -> Pending[Literal["answered"]]:
         """Answer the call of a program. It reads a single line, so no status may be sent."""
-        spawn(self._of(call.member).run(call.client, params))
+        spawn(self._of(call.member).run(call.client, params), call.client.fail)
         return PENDING
 
     @serves(methods.OCF_REPORT_COPY)
@@ -104,7 +104,7 @@ class _Resources:
         except (KeyError, TypeError, ValueError, OverflowError):
             raise UsageError("'report' is not the report of a runner") from None
         self._reports[resource] = report
-        spawn(self._stream(client, command))
+        spawn(self._stream(client, command), client.fail)
 
     async def report_copy(self, params: OcfCopyParams) -> KnownCopies:
         resource, me = params["resource"], self._node.view.me

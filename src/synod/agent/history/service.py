@@ -10,6 +10,7 @@ import contextlib
 import logging
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -35,7 +36,7 @@ from synod.base.errors import NoSuchObjectError, StorageError, SynodError
 from synod.base.ids import NodeName, is_node_name, node_name
 from synod.engine.node import Node
 from synod.engine.status.event_history import EventHistory
-from synod.loop.tasks import spawn
+from synod.loop.tasks import keep_trying, note_defect, spawn
 from synod.model.commands import RequestedRole
 
 SAVE_SEC: Final = 2.0
@@ -49,6 +50,7 @@ QUERY_WAIT_SEC: Final = 3.0
 OUTAGE_WARNINGS_MAX: Final = 3
 PAGES: Final = Codec({1: Mark, 2: Changes}, max_bytes=DATA_BYTES_MAX)
 
+_COPYING: Final = "the copying of the history"
 _Value = TypeVar("_Value")
 _logger: Final = logging.getLogger(__name__)
 
@@ -76,7 +78,7 @@ class HistoryService:
 
     async def run(self) -> None:
         """Save and copy until cancelled. The next agent derives the unsaved records of entries again."""
-        copying = spawn(self._keep_copying())
+        copying = spawn(keep_trying(_COPYING, self._keep_copying))
         try:
             while await self._unsaved.wait():
                 await asyncio.sleep(SAVE_SEC)
@@ -170,7 +172,7 @@ class HistoryService:
         for name in state.mesh or state.nodes:
             is_trusted = name in state.nodes and state.nodes[name].role is not RequestedRole.SATELLITE
             if is_trusted and name != view.me and view.is_in_contact(name) and name not in self._copies:
-                self._copies[name] = spawn(self._copy(name))
+                self._copies[name] = spawn(self._copy(name), partial(note_defect, _COPYING))
         return dict(self._copies)
 
     async def _copy(self, peer: NodeName) -> bool:

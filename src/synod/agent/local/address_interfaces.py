@@ -14,6 +14,7 @@ import asyncio
 import socket
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
+from functools import partial
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -31,7 +32,7 @@ from synod.early.address.records import configured
 from synod.early.address.settings import Address, AddressError, parse_instance
 from synod.early.unit_names import split_name
 from synod.engine.protocol.events import Event, ForeignAddresses
-from synod.loop.tasks import spawn
+from synod.loop.tasks import keep_trying, spawn
 from synod.model.unit_state import is_address
 
 PAUSE_SEC: Final = 1.0
@@ -58,7 +59,8 @@ class AddressInterfaces:
                 addresses[UnitName(unit.name)] = address, interface_of(unit)
         if self._task is not None:
             self._task.cancel()
-        self._task = spawn(self._follow(addresses)) if addresses else None
+        follow = partial(self._follow, addresses)
+        self._task = spawn(keep_trying("the survey of interfaces", follow)) if addresses else None
 
     async def _follow(self, addresses: Addresses) -> None:
         # After an error, the unit of an address still writes the record when it runs.

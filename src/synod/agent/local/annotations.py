@@ -44,6 +44,7 @@ from synod.host.generated import Check, Generated
 from synod.host.journal import Journal
 from synod.host.paths import Paths
 from synod.host.systemd.manager import Manager
+from synod.loop.tasks import keep_trying
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
     hold_of,
@@ -228,7 +229,8 @@ class Annotations:
                 await self._reread.wait()
                 continue
             async with asyncio.TaskGroup() as tasks:
-                linting = tasks.create_task(self._linter.check(self._reported_tree))
+                check = partial(self._linter.check, self._reported_tree)
+                linting = tasks.create_task(keep_trying("the check of the unit files", check))
                 await self._reread.wait()
                 linting.cancel()
 

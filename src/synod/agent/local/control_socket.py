@@ -32,7 +32,7 @@ from synod.base.errors import ConfigError, StorageError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.usec import Usec
 from synod.log.wal.files import reporting
-from synod.loop.tasks import reported
+from synod.loop.tasks import note_defect, reported
 
 LINE_BYTES_MAX: Final = 1 << 20
 """The maximum length of a request. It must fit the files of ``synodctl apply --all-nodes``."""
@@ -158,6 +158,16 @@ class Client:
         self._writer.close()
         if self.quota is not None:
             self.quota.note_reply(self._writer.transport)
+
+    def fail(self, error: BaseException) -> None:
+        """End a request after a defect. A waiter repeats it, as if the agent had ended."""
+        if self.is_waiter:
+            note_defect("a start or stop of a unit", error)
+            self.disconnect()
+        else:
+            _logger.error("A request failed with an internal error.", exc_info=error)
+            text = "internal error in the agent, the outcome is unknown; see: journalctl -u synod.service"
+            self.answer(ExitStatus.OUTCOME_UNKNOWN, text)
 
     def refuse(self, reason: str) -> None:
         """Reply that the agent has no room for the request. A waiter cannot parse that, and retries."""
@@ -329,12 +339,15 @@ class ControlServer:
             return
         except (OSError, ValueError, EOFError):
             return  # a client that disconnects or sends a malformed line gets no reply
-        if request is not None or client.is_restricted:
-            client.is_waiter = False
-            await self._ask_method(client, request or {}, ask)
-        else:
-            verb, _, unit = text.partition(" ")
-            await self._waiter(client, verb, unit.strip())
+        try:
+            if request is not None or client.is_restricted:
+                client.is_waiter = False
+                await self._ask_method(client, request or {}, ask)
+            else:
+                verb, _, unit = text.partition(" ")
+                await self._waiter(client, verb, unit.strip())
+        except Exception as error:  # noqa: BLE001 (an error of the engine has already ended the agent)
+            client.fail(error)
         # Wait for the client's disconnect or the final reply. Further input would take time without a limit,
         # so it ends a restricted connection.
         with contextlib.suppress(OSError):
@@ -381,10 +394,5 @@ class ControlServer:
             method, params = wire.parse_request(request)
         except UsageError as error:
             client.answer(error.exit_status, str(error))
-            return
-        try:
+        else:
             await ask(client, method, params)
-        except Exception:  # an error of the engine has already ended the agent
-            _logger.exception("The request '%s' failed with an internal error.", method)
-            text = "internal error in the agent, the outcome is unknown; see: journalctl -u synod.service"
-            client.answer(ExitStatus.OUTCOME_UNKNOWN, text)

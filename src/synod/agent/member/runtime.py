@@ -6,7 +6,7 @@ import contextlib
 import logging
 import signal
 import socket
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import Final
@@ -68,7 +68,7 @@ from synod.host.systemd.logind import SleepInhibitor
 from synod.host.watchdog import HardwareWatchdog, WatchdogFiles
 from synod.loop.clock import now
 from synod.loop.host import Host
-from synod.loop.tasks import spawn
+from synod.loop.tasks import keep_trying, note_defect, spawn
 from synod.loop.writes import Writes
 from synod.model.commands import NodeState, Origin
 from synod.model.rows import boot_of
@@ -172,8 +172,14 @@ class RunningMember:
         )
         self._host = Host[Event, Effect](TimedNode(node), executor.perform, Tick(), make_batch())
         unit_monitor.watched.is_observed = lambda unit: node.view.observed(unit) != LocalUnit(unit=unit)
-        self.observe(self._notice)
         self._sleep, self.unit_names = SleepInhibitor(), UnitNames(node.view, unit_monitor, self.ask)
+        self._observers: list[Callable[[], None]] = [
+            partial(installer.notice, node.view),
+            self.unit_names.notice,
+            self.keys.notice,
+        ]
+        self.observe(self._notice)
+        self._host.observers.append(self._notify)
         self._tasks: list[asyncio.Task[None]] = []
 
     @cached_property
@@ -184,6 +190,10 @@ class RunningMember:
     def run_until_stopped(self, work: Coroutine[None, None, None]) -> None:
         """Start a task that stop() cancels."""
         self._tasks = [*(task for task in self._tasks if not task.done()), spawn(work)]
+
+    def run_optional(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
+        """Like run_until_stopped(), for work whose errors must not end the agent (loop/tasks.py)."""
+        self.run_until_stopped(keep_trying(name, work))
 
     def _make_gossip(self, journal: Journal) -> GossipService:
         service = GossipService(
@@ -244,13 +254,20 @@ class RunningMember:
         self.observe(self.sites.notice)
         self._gossip_service.start("", self.membership.port, datagrams)
         self._streams.start("", self.membership.port, streams)
-        work = (self._keep_members(), self._keep_files(), self._migration.run(), own_link.run())
-        self._tasks += [spawn(one) for one in (*work, self.certificate.run(), self.discovery.run())]
-        self._tasks += [spawn(self._installer.run(self.node.view, self.ask)), spawn(self.unit_names.run())]
-        self._tasks.append(spawn(watch_hardware(self.hardware_watchdog, self.feed)))
-        self._tasks.append(spawn(InstanceReporter(self.node.view, self._annotations, self.ask).run()))
-        self._tasks += [spawn(self.keys.run(gossip.publish)), spawn(self._prober.run())]
-        self._tasks.append(spawn(self._save_members()))
+        hardware, view = watch_hardware(self.hardware_watchdog, self.feed), self.node.view
+        for work in self._keep_files(), self._migration.run(), own_link.run(), hardware:
+            self.run_until_stopped(work)
+        self.run_optional("the updates of the members", self._keep_members)
+        self.run_optional("the renewal of the certificate", self.certificate.run)
+        self.run_optional("the search for members", self.discovery.run)
+        self.run_optional("the installation of unit files", partial(self._installer.run, view, self.ask))
+        self.run_optional("the updates of aliases and templates", self.unit_names.run)
+        self.run_optional(
+            "the removal of instances", InstanceReporter(view, self._annotations, self.ask).run
+        )
+        self.run_optional("the rotation of keys", partial(self.keys.run, gossip.publish))
+        self.run_optional("the probes of links", self._prober.run)
+        self.run_optional("the saving of the members", self._save_members)
 
     def _count_links(self) -> None:
         count = self._gossip_service.endpoint.link_count = len(split_addresses(self.membership.address))
@@ -287,8 +304,15 @@ class RunningMember:
         await self._writes.close()
 
     def observe(self, observer: Callable[[], None]) -> None:
-        """Call a function whenever the engine has handled events or a tick of its timer."""
-        self._host.observers.append(observer)
+        """Call a function whenever the engine has handled events or a tick of its timer. It is optional."""
+        self._observers.append(observer)
+
+    def _notify(self) -> None:
+        for observer in self._observers:
+            try:
+                observer()
+            except Exception as error:  # noqa: BLE001 (an error of the engine has already ended the agent)
+                note_defect("the tracking of the cluster's state", error)
 
     def feed(self, event: Event) -> None:
         """Pass an event to the engine, and execute the resulting effects. Work for the log is batched."""
@@ -296,9 +320,6 @@ class RunningMember:
         self._host.feed(event)
 
     def _notice(self) -> None:
-        self._installer.notice(self.node.view)
-        self.unit_names.notice()
-        self.keys.notice()
         if self.node.view.is_registered:
             self._registered.set()
         if self.node.view.row_changes != self._rows_seen:

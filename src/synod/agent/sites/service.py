@@ -9,6 +9,7 @@ import asyncio
 import hmac
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from synod.agent.local.clock import wall_clock
@@ -25,7 +26,7 @@ from synod.engine.context.rights import Right, denial
 from synod.engine.node import Node
 from synod.engine.protocol import requests
 from synod.engine.protocol.events import Event
-from synod.loop.tasks import spawn
+from synod.loop.tasks import keep_trying, note_defect, spawn
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow
 from synod.model.sites.encoding import encode_registry
@@ -46,6 +47,7 @@ DESCRIBE_SEC: Final = 1.0
 """The interval at which the leader compares this site's nodes with those in the registry."""
 PENALTY_SEC: Final = 1.0
 """The delay before a token is refused. It limits the rate of guesses, and lets a follower catch up."""
+_WORK: Final = "the contact with other sites"
 
 
 class SiteService:
@@ -78,7 +80,13 @@ class SiteService:
         term = self._node.log_core.term if table.name and self._node.view.is_leading else 0
         if (seen := (table.name, term, table.registry.sites)) != self._seen:
             self._seen = seen
-            asyncio.get_running_loop().call_soon(self._update)  # the links may have caused this step
+            asyncio.get_running_loop().call_soon(self._follow)  # the links may have caused this step
+
+    def _follow(self) -> None:
+        try:
+            self._update()
+        except Exception as error:  # noqa: BLE001 (all nodes have the same table of sites)
+            note_defect(_WORK, error)
 
     def stop(self) -> None:
         """Close all links, and cancel all calls."""
@@ -99,8 +107,10 @@ class SiteService:
             server.handlers.pop(ALPN_SITE, None)
         for task in filter(None, (self._describing, self._announcing)):
             task.cancel()
-        self._announcing = spawn(announce_changes(self._node.view)) if name else None
-        self._describing = spawn(self._keep_described(name)) if term else None
+        self._announcing = (
+            spawn(keep_trying(_WORK, partial(announce_changes, self._node.view))) if name else None
+        )
+        self._describing = spawn(keep_trying(_WORK, partial(self._keep_described, name))) if term else None
         self.links.update(name, term, changed)
 
     async def _keep_described(self, name: str) -> None:
