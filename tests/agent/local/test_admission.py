@@ -186,3 +186,31 @@ async def test_requests_that_arrive_together_leave_turns_to_other_work(crowd: Cr
     while (before := crowd.asked) < 50:
         await asyncio.sleep(0)
         assert crowd.asked <= before + 1
+
+
+async def test_a_client_that_reads_no_status_line_is_disconnected(crowd: Crowd) -> None:
+    """Its lines would otherwise fill the quota, which for the runner of a resource is that of the gates."""
+    await crowd.add(crowd.path, encode_request("start", {}), 1)
+    (client,) = crowd.server.clients.values()
+    for _ in range(70):
+        client.status("x" * MIB)
+    await crowd.settle()
+    assert not crowd.server.clients
+    assert (await ask(crowd.path, "status"))["exit"] == 0
+
+
+@pytest.mark.parametrize("which", ["path", "restricted"])
+async def test_clients_that_come_and_go_together_leave_turns_to_other_work(crowd: Crowd, which: str) -> None:
+    """Each end of a waiting request is a step of the engine."""
+    connections = [crowd.connect(getattr(crowd, which)) for _ in range(300)]
+    for one in connections:
+        one.send(encode_request("start", {}))
+    while crowd.asked < len(connections):
+        before = len(crowd.server.clients)
+        await asyncio.sleep(0)
+        assert len(crowd.server.clients) <= before + 100
+    for one in connections:
+        one.close()
+    while before := len(crowd.server.clients):
+        await asyncio.sleep(0)
+        assert len(crowd.server.clients) >= before - 1

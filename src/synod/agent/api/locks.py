@@ -37,8 +37,7 @@ class LockService:
         self._member: RunningMember | None = None
         self._last_id = 0
         self._seen = (0, False)
-        self._observers: dict[asyncio.Event, Callable[[], bool]] = {}
-        """The calls that wait for other holders, each with the test for that."""
+        self._changed = asyncio.Event()
 
     @serves(methods.LIST_LOCKS)
     async def list_locks(self, call: Call, _: NoParams) -> list[LockClaim]:
@@ -52,14 +51,14 @@ class LockService:
         if problem := name_problem(params["name"]):
             raise UsageError(problem)
         member, name = call.member, params["name"]
-        await self._wait(member, lambda: params["token"] != _token_of(_holder(member, name)))
+        await self._wait(call, lambda: params["token"] != _token_of(_holder(member, name)))
         return None if (holder := _holder(member, name)) is None else _as_data(member, holder)
 
     @serves(methods.LOCK_HOLDERS)
     async def lock_holders(self, call: Call, params: HoldersParams) -> LockHolders:
         """Return the holders of the locks with a prefix once they differ, or after WAIT_SEC."""
         member, prefix = call.member, params["prefix"]
-        await self._wait(member, lambda: params["known"] != _fingerprint(_holders(member, prefix)))
+        await self._wait(call, lambda: params["known"] != _fingerprint(_holders(member, prefix)))
         found = _holders(member, prefix)
         return {"fingerprint": _fingerprint(found), "holders": [_as_data(member, one) for one in found]}
 
@@ -107,25 +106,25 @@ class LockService:
                 call.member.feed(LockOpened(lock=self._files.open[request.id]))
             call.client.answer_with_descriptor(descriptor)
 
-    async def _wait(self, member: RunningMember, differs: Callable[[], bool]) -> None:
+    async def _wait(self, call: Call, differs: Callable[[], bool]) -> None:
         """Wait until ``differs`` holds, or for WAIT_SEC. Raises NotQuorateError if the state may be old."""
+        member = call.member
         if member is not self._member:
             self._member = member
             member.observe(lambda: self._wake(member))
-        if not (member.node.view.is_registered and differs()):
-            changed = asyncio.Event()
-            self._observers[changed] = differs
-            with suppress(TimeoutError):
-                await asyncio.wait_for(changed.wait(), WAIT_SEC)
-            del self._observers[changed]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(WAIT_SEC):
+                while not (member.node.view.is_registered and differs()):
+                    await self._changed.wait()
+                    await call.client.take_turn()
         if not member.node.view.is_registered or not member.node.log_core.quorate:
             raise NotQuorateError("no quorum: this node cannot know who holds the lock")
 
     def _wake(self, member: RunningMember) -> None:
         before, self._seen = self._seen, (member.node.state.applied, member.node.view.is_registered)
-        for changed, differs in self._observers.items() if before != self._seen else ():
-            if member.node.view.is_registered and differs():
-                changed.set()
+        if before != self._seen:
+            self._changed.set()
+            self._changed.clear()
 
 
 def _inode_of(member: RunningMember, request: LockRequest) -> int:

@@ -58,6 +58,7 @@ class SnapshotService:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(WAIT_SEC):
                     await self._changed.wait()
+            await call.client.take_turn()
 
     def _notice(self, node: Node) -> None:
         if (mark := _mark(node)) != self._seen:

@@ -2,9 +2,8 @@
 """The queries about the cluster as a whole."""
 
 from synod import __version__
-from synod.agent.api.calls import Agent, Call, serves
+from synod.agent.api.calls import Call, serves
 from synod.agent.api.unit_list import describe_units
-from synod.agent.member.runtime import RunningMember
 from synod.api import methods
 from synod.api.parameters import NoParams
 from synod.api.replies import MemberStatus, Metrics, NonMemberStatus, Quorum, Status
@@ -34,7 +33,7 @@ async def status(call: Call, _: NoParams) -> Reply[Status]:
         if keys := call.agent.changed_settings():
             outsider["changed_settings"] = keys
         return Reply(ExitStatus.NOT_CONFIGURED, text, outsider)
-    data = await _describe(call.agent, member)
+    data = await _describe(call)
     return Reply(views.exit_of_health(member.node), "", data)
 
 
@@ -42,7 +41,7 @@ async def status(call: Call, _: NoParams) -> Reply[Status]:
 async def metrics(call: Call, _: NoParams) -> Metrics:
     """Return the status with the measurements for synod-exporter(8)."""
     member = call.member
-    return {**await _describe(call.agent, member), **describe_measurements(member.node, now())}
+    return {**await _describe(call), **describe_measurements(member.node, now())}
 
 
 @serves(methods.QUORUM)
@@ -51,9 +50,10 @@ async def quorum(call: Call, _: NoParams) -> Quorum:
     return describe_quorum(call.member.node)
 
 
-async def _describe(agent: Agent, member: RunningMember) -> MemberStatus:
-    node = member.node
+async def _describe(call: Call) -> MemberStatus:
+    agent, member, node = call.agent, call.member, call.member.node
     troubles = await agent.jobs.trouble(), *agent.warnings()
+    await call.client.take_turn()
     units = await describe_units(node)
     return {
         **views.status(node, *troubles, *member.warnings, units=units),

@@ -26,6 +26,8 @@ That is more than the loop accepts before it reads the request of a new connecti
 """
 BYTES_MAX: Final = 64 << 20
 """The size of the requests and the unread replies at which a quota admits no further request."""
+UNREAD_BYTES_MAX: Final = 1 << 20
+"""A client that has not read so much gets no further line, and is disconnected."""
 LAST_LINE_SEC: Final = 60.0
 """How long a client may take to read the final reply, which counts against the quota until then."""
 
@@ -100,9 +102,9 @@ class Quota:
         return self._request_bytes + sum(one.get_write_buffer_size() for one in self._behind)
 
     async def take_turn(self) -> None:
-        """Wait until the earlier requests have begun, each in its own iteration of the loop.
+        """Wait until the earlier requests have had their turns, each in its own iteration of the loop.
 
-        Otherwise a thousand requests that arrive together would delay the heartbeats by all their work.
+        Otherwise a thousand requests that arrive, wake or end together would delay the heartbeats.
         """
         async with self._turn:
             await asyncio.sleep(0)

@@ -24,7 +24,14 @@ from typing import Final
 
 from pystemd.daemon import LISTEN_FDS_START, listen_fds
 
-from synod.agent.local.admission import CLIENTS_MAX, OWN_CLIENTS_MAX, SILENT_MAX, Quota, is_own
+from synod.agent.local.admission import (
+    CLIENTS_MAX,
+    OWN_CLIENTS_MAX,
+    SILENT_MAX,
+    UNREAD_BYTES_MAX,
+    Quota,
+    is_own,
+)
 from synod.agent.local.callers import is_of_own_service
 from synod.api import wire
 from synod.api.wire import Reply
@@ -42,6 +49,8 @@ RESTRICTED_LINE_BYTES_MAX: Final = 64 << 10
 """The maximum length of a request on the restricted socket, which carries no files."""
 BACKLOG: Final = 1024
 """Connections that the kernel queues before they are accepted."""
+ACCEPTS_MAX: Final = 64
+"""Connections that one iteration of the loop accepts from each socket, in about 25 ms."""
 DEFER_STATUS_SEC: Final = 1.0
 """How long the status and extend lines for a gate or an await are held back.
 
@@ -135,6 +144,11 @@ class Client:
             return False
         return True
 
+    async def take_turn(self) -> None:
+        """See ``Quota``. A request calls this after a wait that may end for many clients at once."""
+        if self.quota is not None:
+            await self.quota.take_turn()
+
     async def wait_closed(self) -> None:
         """Wait until the client has disconnected, or its final reply was sent."""
         with contextlib.suppress(OSError):
@@ -187,10 +201,14 @@ class Client:
         self._writer.close()
 
     def _write(self, line: bytes) -> None:
-        if self.is_waiting:
-            self._writer.write(line)
-            if self.quota is not None:
-                self.quota.note_output(self._writer.transport)
+        if not self.is_waiting:
+            return
+        if self.quota is not None and self._writer.transport.get_write_buffer_size() > UNREAD_BYTES_MAX:
+            self._writer.transport.abort()
+            return
+        self._writer.write(line)
+        if self.quota is not None:
+            self.quota.note_output(self._writer.transport)
 
 
 def _line(text: str) -> str:
@@ -227,6 +245,12 @@ def _is_private_listener(passed: socket.socket, path: Path) -> bool:
     except OSError:
         return False
     return file.st_uid == os.geteuid() and not file.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+
+
+def _lengthen_queue(server: asyncio.Server) -> None:
+    """Set BACKLOG. asyncio has a single argument for that and for ACCEPTS_MAX."""
+    with server.sockets[0].dup() as listener:
+        listener.listen(BACKLOG)
 
 
 class _NoRoomError(Exception):
@@ -275,8 +299,9 @@ class ControlServer:
         if (passed := _passed_socket(self._path)) is not None:
             # Not start_unix_server(): since Python 3.13 its close() removes the file, which PID 1 owns.
             self._server = await asyncio.start_server(
-                self._serve, sock=passed, limit=_CHUNK_BYTES, backlog=BACKLOG
+                self._serve, sock=passed, limit=_CHUNK_BYTES, backlog=ACCEPTS_MAX
             )
+            _lengthen_queue(self._server)
             return
         self._server = await self._listen(self._path, 0o600, None)
 
@@ -292,7 +317,8 @@ class ControlServer:
         with reporting(f"creating '{path}'"):
             path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
             new.unlink(missing_ok=True)
-            server = await asyncio.start_unix_server(serve, new, limit=_CHUNK_BYTES, backlog=BACKLOG)
+            server = await asyncio.start_unix_server(serve, new, limit=_CHUNK_BYTES, backlog=ACCEPTS_MAX)
+            _lengthen_queue(server)
             new.chmod(mode)
             new.replace(path)
         return server
@@ -355,6 +381,8 @@ class ControlServer:
                 client.has_sent_more = True
         if client.is_answered:  # the reply takes memory until it is read
             await client.wait_closed()
+        elif client.quota is not self._own[False]:  # the end of a request is a step of the engine
+            await client.take_turn()
 
     async def _read_request(
         self, client: Client, reader: asyncio.StreamReader, transport: asyncio.WriteTransport
