@@ -92,7 +92,7 @@ def test_dropins_come_by_name_over_the_main_file(tmp_path):
     put(tmp_path, f"{LOCAL}/synod.conf.d/20-c.conf", "[Cluster]\nPort=3\n")
     put(tmp_path, f"{RUN}/synod.conf.d/20-c.conf", "[Cluster]\nPort=4\n")
     put(tmp_path, f"{RUN}/synod.conf.d/README", "[Cluster]\nPort=6\n")
-    names = [str(path.relative_to(tmp_path)) for path in settings_files(tmp_path)]
+    names = [path.removeprefix(f"{tmp_path}/") for path in settings_files(tmp_path)]
     assert names == [
         f"{ETC}/synod.conf",
         f"{ETC}/synod.conf.d/10-a.conf",

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""pathlib never sees the name of an instance. ``make faults-endurance`` measures the effect on the agent."""
+"""pathlib sees no name that the agent builds again and again. ``make faults-endurance`` shows the effect."""
 
 import sys
 from contextlib import contextmanager
 
 from synod.config.dropins import has_own_file, scan
 from synod.config.load import load_unit
+from synod.config.settings import load_settings
 from synod.config.specifiers import Host
 from synod.config.unit_tree import UnitTree
 from synod.host import in_use
@@ -18,13 +19,13 @@ UNIT = "job@unique.service"
 
 
 @contextmanager
-def never_in_pathlib():
+def never_in_pathlib(name=UNIT):
     callers = []
 
     def profile(frame, event, _):
         is_pathlib = event == "call" and frame.f_globals.get("__name__", "").startswith("pathlib")
         if is_pathlib and any(
-            UNIT in str(one) for one in frame.f_locals.values() if type(one) in (str, tuple)
+            name in str(one) for one in frame.f_locals.values() if type(one) in (str, tuple)
         ):
             callers.append(frame.f_back.f_code.co_qualname)
 
@@ -63,3 +64,11 @@ def test_the_unit_files_of_an_instance(tmp_path):
         assert not has_own_file(tmp_path, UNIT)
         assert load_unit(tree.index, UNIT, Host()).annotation is not None
         assert Generated(paths).set_fallbacks({}).removed == (UNIT,)
+
+
+def test_the_settings_that_each_status_reads(tmp_path):
+    (tmp_path / "etc/synod/synod.conf.d").mkdir(parents=True)
+    (tmp_path / "etc/synod/synod.conf").touch()
+    (tmp_path / "etc/synod/synod.conf.d/lease.conf").touch()
+    with never_in_pathlib(".conf"):
+        assert len(load_settings(tmp_path).files) == 2

@@ -9,6 +9,7 @@ An unknown section or key gives a warning, because a later release may define it
 error, because ignoring it would run the agent with settings that the administrator did not intend.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,11 +18,11 @@ from typing import Any, Final
 from synod.base.errors import ConfigError
 from synod.base.spelling import nearest
 from synod.base.usec import format_span
-from synod.config.dropins import follow, root_prefix
+from synod.config.dropins import root_prefix
 from synod.config.load import host_below
 from synod.config.schema import ETCD, SETTINGS, Setting, Settings, Value
 from synod.config.specifiers import Host
-from synod.early.unit_search import is_dev_null
+from synod.early.unit_search import entries, follow, is_dev_null
 from synod.early.unit_syntax import FILE_BYTES_MAX, Assignment, IniFile, parse
 
 DIRECTORIES: Final = ("etc/synod", "run/synod", "usr/local/lib/synod", "usr/lib/synod")
@@ -38,7 +39,7 @@ class LoadedSettings:
     settings: Settings
     origins: Mapping[str, str]
     """Field -> ``FILE:LINE``; fields at their default are missing."""
-    files: tuple[Path, ...]
+    files: tuple[str, ...]
     """The files that were read, lowest precedence first."""
     warnings: tuple[str, ...]
 
@@ -59,7 +60,7 @@ def load_settings(root: Path = Path("/"), given: Sequence[Path] = ()) -> LoadedS
     origins: dict[str, str] = {}
     warnings: list[str] = []
     for path in files:
-        file = _read(Path("/") if path in given else root, path)
+        file = _read(Path("/") if path in map(str, given) else root, path)
         for problem in file.problems:
             place = f"{path}:{problem.line}: {problem.message}"
             if problem.is_fatal:
@@ -91,30 +92,34 @@ def load_host(root: Path) -> Host:
     return replace(host_below(root), defaults=load_settings(root).settings.of_units)
 
 
-def settings_files(root: Path, given: Sequence[Path] = ()) -> tuple[Path, ...]:
-    """Return the files to read, lowest precedence first. A symlink to /dev/null masks its name."""
-    root = root.absolute()
-    directories = [root / name for name in DIRECTORIES]
-    dropins = {path.name: path for path in given if path.absolute().parent.suffix == ".d"}
-    main = [path for path in given if path.absolute().parent.suffix != ".d"]
-    main += [directory / FILE_NAME for directory in directories if _is_there(directory / FILE_NAME)]
-    for directory in directories:
-        for path in _listed(directory / f"{FILE_NAME}.d"):
-            if path.name.endswith(".conf") and not path.name.startswith("."):
-                dropins.setdefault(path.name, path)
+def settings_files(root: Path, given: Sequence[Path] = ()) -> tuple[str, ...]:
+    """Return the files to read, lowest precedence first. A symlink to /dev/null masks its name.
+
+    The agent reads them for each status, so their paths are strings; host/paths.py says why.
+    """
+    prefix, extra = root_prefix(root.absolute()), list(map(str, given))
+    places = [f"{prefix}/{name}/{FILE_NAME}" for name in DIRECTORIES]
+    dropins = {path.name: str(path) for path in given if path.absolute().parent.suffix == ".d"}
+    main = [str(path) for path in given if path.absolute().parent.suffix != ".d"]
+    main += filter(os.path.lexists, places)
+    for place in places:
+        for name, entry in entries(f"{place}.d"):
+            if name.endswith(".conf") and not name.startswith("."):
+                dropins.setdefault(name, entry.path)
     candidates = [*main[:1], *(dropins[name] for name in sorted(dropins))]
-    return tuple(one for one in candidates if one in given or not is_dev_null(root_prefix(root), str(one)))
+    return tuple(one for one in candidates if one in extra or not is_dev_null(prefix, one))
 
 
-def _read(root: Path, path: Path) -> IniFile:
+def _read(root: Path, path: str) -> IniFile:
     try:
-        with follow(root.absolute(), path.absolute()).open("rb") as file:
-            return parse(file.read(FILE_BYTES_MAX + 1), str(path))
+        absolute = path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+        with open(follow(root_prefix(root.absolute()), absolute), "rb") as file:
+            return parse(file.read(FILE_BYTES_MAX + 1), path)
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from error
 
 
-def _value(row: Setting, assignment: Assignment, path: Path) -> Value:
+def _value(row: Setting, assignment: Assignment, path: str) -> Value:
     try:
         return row.parse(assignment.value)
     except ValueError as error:
@@ -139,14 +144,3 @@ def _unknown(assignment: Assignment) -> str:
     meant = nearest(assignment.key, (key for section, key in _ROWS if section == assignment.section))
     hint = f" (did you mean {meant}=?)" if meant else ""
     return f"[{assignment.section}] has no setting '{assignment.key[:80]}='{hint}"
-
-
-def _is_there(path: Path) -> bool:
-    return path.is_symlink() or path.exists()
-
-
-def _listed(directory: Path) -> list[Path]:
-    try:
-        return sorted(directory.iterdir())
-    except OSError:
-        return []

@@ -4,9 +4,9 @@
 ``SYNOD_ROOT`` moves all paths below another directory, for tests and the generator. The shipped unit files
 use the same names. Source: hier(7); systemd.exec(5), RuntimeDirectory= and StateDirectory=.
 
-A daemon builds a path with a unit's name, a PID or a lock's id as a string. Before Python 3.14, pathlib
-interns each part of a path (CPython issue 119518). Ever new names then cost the agent 3 MB for a rebuilt
-table, and Python 3.12 never frees them.
+A daemon uses a string for a path that has a unit's name, a PID or a lock's id, or that it builds often.
+Before Python 3.14, pathlib interns each part of a path (CPython issue 119518). Even a freed part uses
+up a slot of the table, whose rebuild costs the agent up to 3 MB. Python 3.12 never frees such a part.
 """
 
 import os

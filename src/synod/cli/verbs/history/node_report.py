@@ -75,7 +75,7 @@ def collect(paths: Paths, since: int, until: int) -> dict[str, str]:
     sources: dict[str, Callable[[], str]] = {
         "journal.txt": lambda: "".join(_journal_lines(read_entries(since, until, list(units)))),
         "versions.txt": _versions,
-        "synod.conf.txt": lambda: "".join(map(public_settings, settings_files(paths.root))),
+        "synod.conf.txt": lambda: "".join(public_settings(Path(one)) for one in settings_files(paths.root)),
         "units.txt": lambda: "".join(f"## {name}\n{text}\n" for name, text in units.items()),
         **{f"{method.name}.json": partial(_query, method) for method in _QUERIES},
         **{name: partial(_output, argv) for name, argv in _PROGRAMS.items()},
