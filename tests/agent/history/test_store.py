@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The history on disk: merging, gaps, retention and damage."""
 
+import _sqlite3
+import ctypes
 from dataclasses import replace
 from itertools import permutations
 from pathlib import Path
@@ -171,3 +173,12 @@ def test_an_outage_begins_with_the_loss_of_the_node(
         store.add([replace(record(entry, node=node), kind=kind)], [], 0)
     store.add([replace(record(9, node="a", unit="db", reason="fenced"), kind="unit-stopped")], [], 0)
     assert list(store.find(Query(name="db", since=9)).losses.values()) == expected
+
+
+def test_a_write_to_a_long_history_needs_little_memory(tmp_path: Path) -> None:
+    store = filled(tmp_path / "a", 0, 40_000)
+    sqlite = ctypes.CDLL(getattr(_sqlite3, "__file__", None))
+    sqlite.sqlite3_memory_highwater(1)
+    before = sqlite.sqlite3_memory_used()
+    store.add([record(40_001)], [Span(40_000, 40_001)], 0)
+    assert sqlite.sqlite3_memory_highwater(0) - before < 500_000

@@ -31,6 +31,8 @@ PAGE_RECORDS: Final = 1000
 """The most records in a reply, which bounds the time for which encoding it blocks the agent's loop."""
 FREE_BYTES_MIN: Final = 128 << 20
 """With less free space nothing is written, because the log needs the rest."""
+CACHE_KIB: Final = 256
+"""SQLite's page cache. Each write scans an index, and the heap would keep the default of 2 MB afterwards."""
 TIME_MAX: Final = (1 << 63) - 1
 LATE_REPORT_USEC: Final = 60 * USEC_PER_SEC
 """A stop that is recorded this soon after the return of the quorum may have happened before it."""
@@ -256,6 +258,7 @@ class Store:
                 raise StorageError(f"less than {FREE_BYTES_MIN >> 20} MiB are free for '{self._path}'")
             try:
                 with closing(sqlite3.connect(self._path)) as database, database:
+                    database.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
                     if not database.execute("PRAGMA user_version").fetchone()[0]:
                         database.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {FORMAT};")
                         database.execute("INSERT INTO facts VALUES (?, 0, 0)", (secrets.token_hex(8),))
