@@ -8,7 +8,7 @@ A message is a line of words with a space between them. In a word, ``%xx`` stand
     stop                            an OCF unit has got SIGTERM; any other stub just exits
     request WORD                    a packet from the control socket of an OCF unit
 
-ocf/monitor_link.py sends only the first, with the kind "clone", and gets no order.
+ocf/runner.py sends only the first, with the kind "clone", and gets no order.
 The monitor sends the orders of Stub, each after an empty line, which wakes a stub that rests. A stub
 outlives an upgrade, so a later monitor must understand its messages. A stub ignores unknown orders.
 """

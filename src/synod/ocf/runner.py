@@ -27,8 +27,8 @@ from synod.host.paths import Paths
 from synod.ocf import handover
 from synod.ocf.actions import KILL_SEC, Actions, log, not_executed
 from synod.ocf.agent_link import AgentLink
+from synod.ocf.link import Link
 from synod.ocf.machine import JOIN_USEC, Lifecycle, State
-from synod.ocf.monitor_link import MonitorLink
 from synod.ocf.protocol import (
     Effect,
     Event,
@@ -49,6 +49,8 @@ REQUESTS: Final = {"reload": Request.RELOAD, "promote": Request.PROMOTE, "demote
 UNKNOWN_REQUEST: Final = "the runner does not know this request"
 TERMINATING: Final = (signal.SIGTERM, signal.SIGINT)
 _STUB_VARIABLES: Final = ("NOTIFY_SOCKET", "JOURNAL_STREAM", "SYNOD_ROOT")
+_GREETING: Final = b"clone - \n"
+"""Makes the monitor undo each SIGSTOP of this process (monitor/processes.py). It sends nothing in return."""
 _PEER_SEC: Final = 1
 """How long a client may take to send. A stop of the resource waits meanwhile."""
 _MARGIN_USEC: Final = (KILL_SEC + 4) * USEC_PER_SEC
@@ -140,7 +142,7 @@ class Runner:
             clone_max=saved.clone_max,
         )
         self._agent = AgentLink(paths.agent_socket, unit)
-        self._monitor = MonitorLink(paths.monitor_socket)
+        self._monitor = Link(paths.monitor_socket, _GREETING)
         self._actions = Actions(saved, pipe)
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._clients: list[tuple[Request, socket.socket]] = []
@@ -181,7 +183,7 @@ class Runner:
             return view
         listener = self._listener.fileno() if self._listener.getsockname() else None
         if listener is not None:  # the resource has started
-            monitor.stay_connected(_now())
+            monitor.receive(_now())
         links = (agent.descriptor, monitor.descriptor)
         watched = (actions.output, actions.pidfd, *self._terminated, listener, *links)
         deadlines = (self._machine.deadline, agent.deadline, monitor.deadline)
