@@ -362,14 +362,15 @@ class Transaction:
     def end_report(self) -> None:
         """Release what the units that have come up keep down. A report may have a whole chain of them."""
         up, served, self._up, self._served = self._up, self._served, {}, {}
-        self.release_stopped_with(up)
-        for unit in up:
-            self._uphold_again(self._rows[unit])
         users = dict.fromkeys(name for unit in served for name in self._edges.needed_by.get(unit, ()))
         specs = filter(None, (self._rows[name].spec for name in users))
-        self._note_survivors(
-            [spec.unit for spec in specs if any(one in served for one in spec.requires_any)]
-        )
+        choosers = [spec.unit for spec in specs if any(one in served for one in spec.requires_any)]
+        above = propagate_stop(self._rows, self._edges, [*up, *choosers], lambda _: True, is_choosy=False)
+        if any(row.stopping or row.stopped_with for row in above):  # a release takes three walks
+            self.release_stopped_with(up)
+            self._note_survivors(choosers)
+        for unit in up:
+            self._uphold_again(self._rows[unit])
         if up or served:
             self.settle()
 
