@@ -59,9 +59,12 @@ class Part:
     """The keys with which a unit names its providers. WEAK replaces them where the kinds forbid them."""
     address_every: int = 0
     """Every so many units, one that is no job has an Address=; 0 for none."""
+    has_conflicts: bool = False
+    """Whether each unit conflicts with one that does not exist."""
 
     def __str__(self) -> str:
-        return f"{self.graph}:{','.join(self.kinds)}:{','.join(self.keys)}:{self.address_every}"
+        keys = (*self.keys, "Conflicts") if self.has_conflicts else self.keys
+        return f"{self.graph}:{','.join(self.kinds)}:{','.join(keys)}:{self.address_every}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +104,8 @@ def units(shape: Sequence[Part], size: int) -> list[Unit]:
             kind = part.kinds[place % len(part.kinds)]
             providers = [found[first + one] for one in GRAPHS[part.graph](place, count)]
             lines = [f"{key}={one.name}\n" for one in providers for key in _keys(part.keys, kind, one.kind)]
+            if part.has_conflicts and kind != "floating":
+                lines.append("Conflicts=absent.service\n")
             address = ""
             if part.address_every and place % part.address_every == 0 and kind != "job":
                 address = f"10.77.{1 + len(found) // 250}.{1 + len(found) % 250}/16"

@@ -17,7 +17,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import pairwise
 from math import comb
@@ -59,6 +59,8 @@ QUERIES: Final = "queries"
 """The phase that has no steps: the agent spreads a long reply over the turns of its loop."""
 EPISODES: Final = ("restart", "drain", "stop", "loss")
 """What may follow the start: the restart of an agent, the stop of the first unit, or the loss of a node."""
+HELD: Final = "held"
+"""A further episode: the restart of an agent while the stop of the last unit but one is in force."""
 
 Result = TypeVar("Result")
 
@@ -187,6 +189,12 @@ class _Run(CheckedWorld):
             case "restart":
                 busiest.kill_agent()
                 self._come_back(busiest, busiest.start_agent)
+            case "held":
+                self._ask(StopUnits(unit=self._names[-2], is_waiting=False))
+                self._settle(must_all_run=False)
+                self._lasting = [unit for unit in self._lasting if self.active(unit)]
+                busiest.kill_agent()
+                self._come_back(busiest, busiest.start_agent)
             case "drain":
                 for is_drained in True, False:
                     self._ask(Drain(node=busiest.name, is_drained=is_drained, is_waiting=is_drained))
@@ -258,7 +266,16 @@ def check(shape: Sequence[shapes.Part], episode: str, sizes: Sequence[int] = SIZ
 
 def draw(seed: int) -> tuple[list[shapes.Part], str]:
     """Return the shape and the episode of a seed."""
-    return shapes.draw(seed), Rng("episode", seed).pick(EPISODES)
+    rng, episode = Rng("obstacles", seed), Rng("episode", seed).pick(EPISODES)
+    shape = [_add_obstacles(part, rng.fork(place)) for place, part in enumerate(shapes.draw(seed))]
+    return shape, rng.pick((episode, HELD)) if episode == "restart" else episode
+
+
+def _add_obstacles(part: shapes.Part, rng: Rng) -> shapes.Part:
+    """Draw the keys that a start must check, although they rule out no unit."""
+    may_check = "Requires" in part.keys and not {"job", "floating"}.intersection(part.kinds)
+    keys = (*part.keys, "Requisite") if may_check and rng.pick((False, True)) else part.keys
+    return replace(part, keys=keys, has_conflicts=rng.pick((False, False, True)))
 
 
 def main(arguments: list[str]) -> int:

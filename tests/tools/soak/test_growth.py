@@ -20,6 +20,9 @@ SHAPES = {
     "a chain of per-node units": (Part("chain", ("per-node",)), "loss"),
     "a colocated chain": (Part("chain", keys=COLOCATED), "drain"),
     "a floating group": (Part("chain", ("floating",), COLOCATED), "restart"),
+    "a chain with conflicts": (Part("chain", has_conflicts=True), "stop"),
+    "a chain of requisites": (Part("chain", keys=(*LINKS[0], "Requisite")), "loss"),
+    "a chain that is kept down": (Part("chain", ("floating",), ("PartOf",)), "held"),
 }
 
 
