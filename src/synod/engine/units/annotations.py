@@ -92,14 +92,13 @@ class Annotations:
 
     def _has_changed(self, unit: UnitName) -> bool:
         """Whether the log lacks a local annotation or its error, and can take it."""
-        view, row = self._view, self._view.row(unit)
-        is_same = view.state.specs.is_same(row.reports.get(view.me, ""), self._spec_to_report(unit))
-        if is_same and row.errors.get(view.me) == view.errors.get(unit):
-            return False
+        view, row = self._view, self._view.state.rows.get(unit)
+        if row is not None and view.me in row.reports:
+            is_same = view.state.specs.is_same(row.reports[view.me], self._spec_to_report(unit))
+            if is_same and row.errors.get(view.me) == view.errors.get(unit):
+                return False
         # An annotation with a key that some member does not know waits for that member's upgrade.
-        return not view.level_obstacle(view.specs[unit]) and (
-            unit in view.state.rows or unit not in self._removed
-        )
+        return not view.level_obstacle(view.specs[unit]) and (row is not None or unit not in self._removed)
 
     def _spec_to_report(self, unit: UnitName) -> UnitSpec:
         """Return this node's annotation, or that of the others if an error keeps the unit from running here.
@@ -135,7 +134,8 @@ class Annotations:
     def _next_report(self, units: list[UnitName]) -> ReportSpecs:
         """Return the entry that reports these units, or the first piece of them if many need their spec."""
         view = self._view
-        digests = dict(view.defects.each(self, self._adopted_digest, units))
+        logged = [unit for unit in units if unit in view.state.rows]
+        digests = dict(view.defects.each(self, self._adopted_digest, logged))
         if len(units) - len(digests) > PIECE_UNITS:
             units = first_piece(units, view.specs)
         same = frozenset(unit for unit in units if unit in digests)
