@@ -8,11 +8,24 @@ import pytest
 
 from simtest.world import CheckedWorld
 from synod.base.ids import NodeName
+from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.jobs.prefetch import Prefetch
 from synod.engine.protocol.requests import Commit, StartUnits, StopUnits
 from synod.model.commands import DrainNode, ReportUnnamed
 from synod.model.spec import UnitSpec
-from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, node_of, spec, state, synodctl, u, where
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    cluster,
+    node_of,
+    spec,
+    state,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 JOB = u("job@1")
 KINDS = pytest.mark.parametrize(
@@ -27,10 +40,10 @@ def report(node: str) -> Commit:
 
 
 def remains(value: object, place: str, seen: set[int]) -> Iterator[str]:
-    """Yield the fields of an engine that hold the instance's name. Prefetch keeps a single command."""
+    """Yield the fields of an engine that hold the instance's name, except two caches of one result."""
     if isinstance(value, str):
         yield from [place] if JOB in value else []
-    elif id(value) not in seen and not callable(value) and not isinstance(value, Prefetch):
+    elif id(value) not in seen and not callable(value) and not isinstance(value, Prefetch | StartCheck):
         seen.add(id(value))
         for one in gc.get_referents(value) + (list(value) if isinstance(value, dict) else []):
             is_ours = type(value).__module__.startswith("synod")
@@ -67,6 +80,27 @@ def test_a_forgotten_instance_leaves_nothing_and_starts_again(job: UnitSpec) -> 
     assert where(world, "job@1") == ""
     assert synodctl(world, "a", StartUnits(unit=JOB, is_waiting=True)).status == 0
     assert where(world, "job@1") == "c"
+
+
+def test_a_forgotten_provider_leaves_nothing() -> None:
+    web = spec("web@1", nodes="b", requires="job@1", after="job@1")
+    world = cluster(spec("job@1", nodes="c"), web)
+    world.run(3 * SEC)
+    assert systemctl(world, "b", "start", "web@1").status == 0
+    world["c"].reload(dict(world["c"].specs))  # the host tells when the instance has begun
+    world.run(SEC)
+    assert systemctl(world, "b", "stop", "web@1").status == 0
+    assert systemctl(world, "c", "stop", "job@1").status == 0
+    world.run(20 * SEC)
+    for unit in (web.unit, JOB):
+        for node in "abc":
+            command = ReportUnnamed(node=node, unnamed=(unit,))
+            assert synodctl(world, node, Commit(command=command)).status == 0
+    for machine in world.machines.values():
+        machine.reload({})
+    world.run(20 * SEC)
+    assert not state(world).rows
+    assert [place for node in "abc" for place in remains(node_of(world, node), "Node", set())] == []
 
 
 @KINDS

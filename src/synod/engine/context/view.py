@@ -226,8 +226,8 @@ class NodeView:
         for name in (unit, hold_of(unit), pending_of(unit), mirror_of(unit), bound_of(unit)):
             if self.observed(name).is_gone:
                 self._observed.pop(name, None)
-        for table in self._unit_tables:
-            table.pop(unit, None)
+                for table in self._unit_tables:
+                    table.pop(name, None)
 
     # Owned by fencing/watchdog.py
 

@@ -27,12 +27,12 @@ class MirrorStops:
         self._view = view
         self._stopping: list[UnitName] = []
         """The provider and the target of each unfinished stop job; a name may occur several times."""
-        self._begun: dict[UnitName, Usec] = {}
+        self._begun: dict[UnitName, Usec] = view.unit_table()
         """For each provider, when the last stop of either of its targets began.
 
         For each target, when its first stop began since it was last up.
         """
-        self._ended: dict[UnitName, Usec] = {}
+        self._ended: dict[UnitName, Usec] = view.unit_table()
         """When the last stop job ended, by provider and by target."""
         self._gated: Container[UnitName] = ()
         self._unobserved: Final[dict[UnitName, UnitName]] = {}

@@ -63,7 +63,7 @@ class StopCauses:
         self._readiness = readiness
         self._barriers = barriers
         self._saved = saved
-        self._dropped: dict[UnitName, Usec] = {}
+        self._dropped: dict[UnitName, Usec] = view.unit_table()
         self._unnamed: dict[UnitName, None] = {}
         """The units and pending targets for which the last read_origin() has found a local cause."""
 

@@ -41,7 +41,7 @@ class StaleAwaits:
 
         Until the providers are known, any await may be theirs.
         """
-        self._requested: dict[UnitName, Usec] = {}
+        self._requested: dict[UnitName, Usec] = view.unit_table()
         """For each provider, the arrival time of the last gate whose committed request pulled it in."""
 
     def start_ended(self, unit: UnitName) -> None:

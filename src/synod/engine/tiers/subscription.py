@@ -23,7 +23,7 @@ class Subscription:
         self.units: tuple[UnitName, ...] = ()
         """The subscribed units, sorted."""
         self._own_specs: Mapping[UnitName, UnitSpec] | None = None
-        self._adopted: dict[UnitName, UnitSpec | None] = {}
+        self._adopted: dict[UnitName, UnitSpec | None] = view.unit_table()
         self._local: dict[UnitName, None] = {}
         """The units that have run here since the annotations were last read."""
 

@@ -27,7 +27,7 @@ class LateInstances:
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
         self._proposals = proposals
-        self._began: dict[UnitName, Usec] = {}
+        self._began: dict[UnitName, Usec] = view.unit_table()
         """For each unit: a time before which its current or next instance did not begin."""
 
     def loaded(self, started: Mapping[UnitName, Usec]) -> None:

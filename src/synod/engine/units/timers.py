@@ -43,7 +43,7 @@ class MissedRuns:
         self._view = view
         self._proposals = proposals
         self._start_later = start_later
-        self._gate_failures: dict[UnitName, int] = {}
+        self._gate_failures: dict[UnitName, int] = view.unit_table()
         """The last ``TimerRead.gate_failure`` of each timer that was dealt with."""
         self._timers_of: dict[UnitName, dict[UnitName, None]] = {}
         """The timers of each service."""
