@@ -5,6 +5,7 @@ Each round has 1,000 operations: it starts and stops 100 new template instances,
 resource and a checked service, and changes attributes and queries the state meanwhile. The log, the caches
 and the histories of jobs and events fill in the first quarter, and their tables are rebuilt once in the
 second. So the peak of the last quarter is compared with the peak of the second.
+That needs at least 66,000 operations; a shorter run may fail without a leak.
 
 The exit status is 1 if a process has grown or was replaced.
 """
@@ -31,6 +32,8 @@ _GROWTH_MAX: Final = 1.03
 """For 50 MB and 50,000 operations, that is 30 bytes each."""
 _DESCRIPTORS_SLACK: Final = 4
 """A sample may find a unit or a client at its end."""
+_LIMIT_SEC: Final = 300.0
+"""For a command. A start waits for the first check of each instance, beside the checks of all the others."""
 _HOMES: Final = NODES[:2]
 _PIN: Final = f"[X-Synod]\nNodes={' '.join(_HOMES)}\n"
 _ONESHOT: Final = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n"
@@ -39,7 +42,8 @@ _AGENT_PATH: Final = "/usr/lib/ocf/resource.d/test/File"
 _AGENT: Final = """#!/bin/sh
 file=/run/$OCF_RESOURCE_INSTANCE
 case $1 in
-meta-data) echo '<resource-agent name="File"><version>1.0</version><actions/></resource-agent>';;
+meta-data) echo '<resource-agent name="File"><version>1.0</version><actions>
+    <action name="start"/><action name="stop"/><action name="monitor"/></actions></resource-agent>';;
 start) : >$file;;
 stop) rm -f $file;;
 monitor) [ -e $file ] || exit 7;;
@@ -94,6 +98,7 @@ def _run(options: argparse.Namespace) -> int:
 
 def _install(cluster: Cluster) -> None:
     join_all(cluster, is_fast=False)
+    cluster.command_sec = cluster.ask_sec = _LIMIT_SEC
     cluster.everywhere("install", "-D", "--mode=755", "/dev/stdin", _AGENT_PATH, stdin=_AGENT)
     cluster.write_units(_FILES)
     cluster.ok(NODES[0], "systemctl", "start", *_MOVED)
