@@ -5,6 +5,8 @@ The installed and tested package is not compiled. mypyc does not support ``slots
 constructors of dataclasses to the interpreter, and drops the type arguments of their annotations. So the
 copy is rewritten without slots, with explicit constructors, and with annotations as strings. _Shortcuts also
 rewrites constructs that mypyc would leave to the interpreter in every step.
+
+PyPy is no alternative: it is slower than CPython for this code.
 """
 
 import ast

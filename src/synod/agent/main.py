@@ -49,6 +49,7 @@ def main() -> None:
         sys.exit(ExitStatus.NOT_CONFIGURED)
     journal.level = Priority[startup.settings.log_level.upper()]
     load_backends(startup.settings)
+    # uvloop would save almost no time, and its TLS transports behave differently after the handshake.
     asyncio.run(_run(paths, startup, journal))
 
 

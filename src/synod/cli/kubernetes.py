@@ -3,6 +3,8 @@
 
 The program compares two states and keeps none of its own, so any number of nodes may run it. The taint is
 described under "Non-graceful node shutdown handling" in the documentation of Kubernetes.
+
+A hook at the fencing would not do, because it is not repeated if the API server is down.
 """
 
 import json
@@ -37,7 +39,10 @@ Proofs = Mapping[str, bool | None]
 
 
 def member_of(node: Object) -> str:
-    """Return the name in Synod of a Node object of Kubernetes."""
+    """Return the name in Synod of a Node object of Kubernetes.
+
+    No attribute in Synod gives it, or a satellite could have another machine tainted.
+    """
     return str(node["metadata"].get("labels", {}).get(LABEL, node["metadata"]["name"]))
 
 

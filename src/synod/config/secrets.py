@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Recognizes passwords, and the files that other users must not get to read; see synod-security(7)."""
+"""Recognizes passwords, and the files that other users must not get to read; see synod-security(7).
+
+Simple parameters stay out of credentials, so that drop-ins are readable and ``verify`` can check them.
+"""
 
 import re
 import stat

@@ -2,7 +2,8 @@
 """The unit directories at one moment, with a digest of each file: tells which units have changed.
 
 Files are compared by their contents. Generators rewrite their files at every reload, and a file that rsync
-or a package installs may have the size and the time of the file that it replaces.
+or a package installs may have the size and the time of the file that it replaces. inotify would not tell
+which changes a daemon-reload has seen.
 
 The fallback drop-in is ignored. The agent writes it after it has read a unit, and it has no annotation.
 """

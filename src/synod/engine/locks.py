@@ -11,6 +11,8 @@ Invariants:
 3. A claim is released only after LockClosed. The host reports that when its control group is empty too.
 4. A bound lock is not revoked for the lease or a departure. It ends with its object, or with a reset.
 5. A node that has a bound lock without its claim is reset, because no signal stops the kernel.
+
+A revocation is final, or every program would have to handle a third state.
 """
 
 from collections.abc import Callable

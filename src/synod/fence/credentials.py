@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Reads the values of a device's [Credentials] from the directory in which systemd has put them.
 
-Source: systemd.exec(5), "Credentials". systemd decrypts them, so encrypted credentials need no code here.
+Source: systemd.exec(5), "Credentials". systemd decrypts them, so encrypted credentials need no code here,
+and the fence agents need neither the host's key nor the TPM.
 """
 
 from dataclasses import replace

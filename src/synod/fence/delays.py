@@ -3,6 +3,8 @@
 
 Both may begin at the same moment. The node with the longer delay survives only if its own request has ended
 before that delay has. Nothing but the time limit of the devices bounds how long a request takes.
+
+A delay belongs to the node that is fenced, so that both machines can have the same files.
 """
 
 from collections.abc import Iterator, Sequence

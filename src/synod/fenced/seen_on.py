@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Remembers which devices have reported their nodes as on, so that their "off" can be believed.
 
+An earlier "on" suffices, or a primary that has powered itself off could not be replaced.
 A cluster has a stricter check, because it knows when a node runs (agent/local/fencer.py).
 """
 

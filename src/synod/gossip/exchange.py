@@ -12,6 +12,8 @@ refute.
 With two tiers, exchanges also bring a new node the state of all members. Its partner may be down or new
 itself, so the pause between exchanges starts short and grows. A child uses its parent only if datagrams are
 blocked, because a parent has hundreds of children.
+
+A new node does not gossip the facts that it has fetched, or many starting nodes would each repeat all.
 """
 
 from collections.abc import Iterable, Iterator

@@ -3,6 +3,8 @@
 
 A stream uses one link at a time, because bulk traffic on all links would leave the agents no idle link. A
 silent stream is replaced by a stream on the next link, and the core repeats what was lost.
+
+Each daemon has a key of its own, because the node's key would let it act as the agent.
 """
 
 import asyncio

@@ -7,6 +7,8 @@ commit, with the watchdog armed) and when it must be removed.
 They are regular files, put in place by rename, because a condition on a dangling symbolic link fails on
 systemd 252 and passes on 257. Nothing is synced to disk: /run is lost at a reboot, and a grant must not
 survive it. Source: systemd.unit(5), ConditionPathExists=.
+
+The agent polls the files, because a start outruns inotify too, and its own writes would wake it.
 """
 
 import contextlib

@@ -15,6 +15,9 @@ Invariant 4: the annotations of witnesses and of nodes that have left do not cou
 Invariant 5: a late instance (engine/units/late.py) causes no surplus. It counts as pre-existing only if
     there is room for it, and is a rogue instance otherwise.
 
+A unit with only pre-existing instances gets no more before a start request, because the log may not know
+them all yet.
+
 Source: docs/safety.md, 7.1 and 7.2.
 """
 

@@ -9,6 +9,8 @@ when an administrator acknowledges it. Every other alarm reports a *condition*, 
 - Only the affected node sees the end of LOCAL_KINDS, and proposes ClearAlarm (engine/alarms.py).
 
 An acknowledged condition stays in the state, because it still explains why units wait.
+
+No alarm expires, because that would hide a lasting problem, or an event that nobody has seen.
 """
 
 from collections.abc import Mapping

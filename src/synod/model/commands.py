@@ -4,6 +4,8 @@
 The field order is the format on disk and on the wire: add new fields last, with a default. Every command
 also has a ``TAG``, which identifies it in those formats, and a feature ``LEVEL`` (levels.py). Its right is
 in engine/context/rights.py. The union ``Command`` includes the commands that other modules define.
+
+``LEVEL`` has no default, so that no new command reaches old agents by an oversight.
 """
 
 from dataclasses import dataclass, field

@@ -9,6 +9,8 @@ Invariants:
    so at most one side of a broken link continues.
 2. While any copy is current, only its node marks another copy as current, and only if no mark has been
    committed since it looked at its kernel.
+
+DRBD's handler local-io-error is not used, because the other disk acknowledges writes while it runs.
 """
 
 from collections.abc import Mapping

@@ -3,6 +3,9 @@
 
 A *generation* is the cluster between two recoveries. Its log begins with a snapshot, in which a single node
 is a member (docs/safety.md, 4.15). Everything that this module does not name is kept.
+
+The first index of its log is the time. With a constant offset, two restores of one backup would give out the
+same epochs.
 """
 
 from dataclasses import replace

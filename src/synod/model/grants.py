@@ -5,6 +5,7 @@ A plan makes and revokes grants, and a grant is void once its node's incarnation
 no decision of its own; see the invariants in ``state``.
 
 Units that must not start at the same time (Serialize=) take a start lock in the log, one after the other.
+In a fixed order, a unit that waits for its provider would block the others.
 
 Invariant 1: a start lock belongs to a grant. It ends when its holder releases it, or when the grant ends,
     because the unit cannot start without the grant.

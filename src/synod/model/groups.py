@@ -7,6 +7,8 @@ A daemon registers as a *candidate*, so that the others accept its certificate. 
 the first report, or when a daemon of the view is removed. It ends when all remaining daemons of the view
 have reported. The next view consists of them, and of the candidates that have reported.
 
+The log has the whole certificate, because Python's ssl accepts no client by a fingerprint.
+
 Source: Birman, Malkhi and van Renesse, "Virtually Synchronous Methodology for Dynamic Service Replication"
 (2010).
 """

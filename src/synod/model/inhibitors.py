@@ -6,6 +6,9 @@ during which the planner makes no new grant for those units.
 
 Invariant 1: an inhibitor affects nothing but plans. No proof, lease or stop waits for it.
 Invariant 2: a delay waits only for inhibitors that are older than it, and whose nodes are not lost.
+
+A lost node may never be fenced, so a wait for its inhibitor might not end. A holder does not acknowledge by
+closing its descriptor, because a second fencing could come before its next inhibitor.
 """
 
 import re

@@ -11,7 +11,8 @@ Invariant 2: a required batch unit that has completed runs again once for each l
     and in Wants=, only a colocated batch unit does. Others would take the capacity that the unit is moving
     to, and free it again, endlessly. A batch unit in BindsTo= never runs again: it cannot satisfy that.
 Invariant 3: a required batch unit that has failed runs again only by StartProviders, which follows a pause.
-Invariant 4: apart from invariant 2, no such start stops a unit by Conflicts=.
+Invariant 4: apart from invariant 2, no such start stops a unit by Conflicts=. Without that
+    exception, a failover would wait for an administrator.
 
 Below feature level 2, only invariant 2 applies, and only to Requires=.
 """

@@ -7,7 +7,8 @@ field is an error. So versions that have applied the same entries write the same
 read by their type hints, so a new field or record needs no change here.
 
 The codec of commands is not used, because it inspects each value. It would take a quarter of a second for
-5,000 units, and a snapshot is made between two heartbeats.
+5,000 units, and a snapshot is made between two heartbeats. A thread could not share the state, so the rows
+are encoded in slices.
 
 A set of nodes is written as a bitmap over the table of nodes.
 

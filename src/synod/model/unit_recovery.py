@@ -15,9 +15,10 @@ Invariant 3: a unit that must stay active, or is upheld, is never abandoned. Whi
     nodes that it has failed on get one more attempt after each pause. A batch unit stays failed instead.
 Invariant 4: with OnUnitFailure=stop or ignore, or with FailureLimit=0, a unit is not started again.
 Invariant 5: while the cluster is paused, no unit is recovered. Recovery takes place when the pause ends.
+    Planning goes on, so that administrators can still start and move units.
 Invariant 6: with OnNodeShutdown=wait, a unit stays down while the node on which it ran is shut down. The
     wait ends with its timeout (on the leader's clock), with a request for the unit, or when the node leaves,
-    is removed or is drained.
+    is removed or is drained. It has no grant meanwhile: one would look like that of a crashed node.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -157,6 +157,7 @@ def with_parts(unit: LocalUnit, parts: tuple[LocalUnit, ...], *, is_umbrella: bo
     """Return the state of a unit together with its parts, which count like processes of the unit.
 
     An umbrella unit runs nothing itself, so it has failed when its last part has ended and a part is failed.
+    If it failed with its first part, one broken part would stop the others on node after node.
     """
     if not parts or unit.is_unclear:
         return unit

@@ -2,7 +2,8 @@
 """The program of synod-monitor.service(8): accepts the stubs, and gives each to the module of its kind.
 
 A check and a resource each get a thread, so that one which waits for its stub, for the agent or for a file
-system delays no other. The threads share nothing.
+system delays no other. The threads share nothing. asyncio's modules would take more memory than a hundred
+threads.
 """
 
 import os

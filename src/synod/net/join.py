@@ -11,7 +11,8 @@ whether a node may join, and spends the token through the log.
    other end is a member: a man in the middle has no key for such a certificate.
 3. An *issuer*, a member that has the authority's key, proves that with a signature in the same message. Any
    other member lists some issuers instead, and the node begins again with those. The list need not be
-   trusted, because each issuer must pass the same checks.
+   trusted, because each issuer must pass the same checks. A member that forwarded the request would see
+   the token's secret and the authority's key.
 4. Only now does the node send the token's secret, its name and its certificate signing request.
 5. The issuer replies with the certificate and the list of members, or with the reason for a refusal.
 

@@ -472,6 +472,7 @@ class Lifecycle:
             self._become_ready()
             self._begin()
         else:
+            # If the start failed here, another node would start a second copy.
             self._show(Status(f"{text}; stopping the resource before its start"))
             self._tear_down(*_RESTART)
 

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""For ``synodctl verify``: compares a resource's parameters with the metadata of its resource agent."""
+"""For ``synodctl verify``: compares a resource's parameters with the metadata of its resource agent.
+
+A contradiction is no error, or an upgrade of a resource agent could prevent a failover.
+"""
 
 import difflib
 import os

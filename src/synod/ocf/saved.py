@@ -91,6 +91,7 @@ def configure(unit: str, paths: Paths, inherited: Mapping[str, str]) -> Saved:
     meta |= {name: one.value for name, one in resource.meta.items()}
     values |= {f"CRM_meta_{name}": value for name, value in meta.items()}
     environment = {name: value for name, value in inherited.items() if name not in _RUNNER_ONLY}
+    # su(1) still uses PAM, so that daemons have the same limits as under Pacemaker.
     environment["XDG_SESSION_CLASS"] = "none"  # else pam_systemd moves what su starts out of the unit
     environment.setdefault("HA_debug", "0")  # pgsqlms logs debug messages if it is unset
     environment["HA_SBIN_DIR"] = str(paths.crm_programs)

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A minimal client that puts keys into etcd, with unary gRPC calls over one HTTP/2 connection.
 
-It is built for speed, so that the benchmark measures etcd and not its client; docs/decisions/testing.md
-compares it with other clients. Headers are sent once, and then referenced by their index in the table of RFC
-7541. A call has succeeded if its response contains a message; the response to a failed call has only
-headers. RFC 9113 describes the frames, and gRPC's PROTOCOL-HTTP2.md their contents.
+It is built for speed, so that the benchmark measures etcd and not its client: its throughput is slightly
+above that of Go's clientv3, and well above grpc.aio's. Headers are sent once, and then referenced by their
+index in the table of RFC 7541. A call has succeeded if its response contains a message; the response to a
+failed call has only headers. RFC 9113 describes the frames, and gRPC's PROTOCOL-HTTP2.md their contents.
 """
 
 import asyncio

@@ -3,6 +3,8 @@
 
 A power loss is simulated by shutting the file system down, as xfstests do. After that no write reaches the
 disk, not even the journal's, and data that was not synced is gone at the next mount.
+
+A container would keep such data in the host's page cache.
 """
 
 import errno

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Monitors this machine for the agent: unit states, daemon-reloads, the end of the boot, and shutdown."""
+"""Monitors this machine for the agent: unit states, daemon-reloads, the end of the boot, and shutdown.
+
+States are read, because PID 1's signals lack the type of the job and may be older than the last read.
+"""
 
 import asyncio
 import contextlib

@@ -4,7 +4,8 @@
 The causes are a log or keys that cannot be used, an invalid synod.conf, a port that is in use, a full /run,
 a crash loop, a log that this node cannot follow, a machine that is a copy of a member, and a recovery of the
 cluster without this node. The agent opens no log and no stream. To the other nodes it looks like a node
-whose agent is not running. Except in the last two cases, the daemon keeps trying to leave this mode.
+whose agent is not running; with a stream, they would assume that it has its lease. It still answers
+synodctl. Except in the last two cases, the daemon keeps trying to leave this mode.
 
 Invariant 1: no exclusive unit starts on this node, not even by Restart=.
 Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,

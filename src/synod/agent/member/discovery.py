@@ -10,6 +10,8 @@ Invariants (docs/safety.md, 4.14 and 4.15):
 3. An address from a third node, gossip or name resolution is used only for inquiries, never for streams.
 4. A report of a later generation is trusted only from the recorded address of a member that is not a
    satellite. A removed node keeps its certificate, and must not be able to stop the cluster.
+
+Peers accept a new address before its commit, or two of three voters could not change theirs at once.
 """
 
 import asyncio

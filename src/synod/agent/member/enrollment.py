@@ -345,7 +345,10 @@ def _checked(request: JoinRequest) -> Admit:
 
 
 def wall_clock_usec() -> int:
-    """Return the time against which tokens expire, in microseconds since 1970."""
+    """Return the time against which tokens expire, in microseconds since 1970.
+
+    A timer on the leader would not do, because every election would extend it.
+    """
     return int(time.time() * USEC_PER_SEC)
 
 

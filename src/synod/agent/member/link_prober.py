@@ -4,6 +4,9 @@
 A node probes the peers to which it wants a stream, so a parent only replies to its children. It also probes
 a limited number of *failed peers* until all links to them work: their stream has failed, or their own probes
 get no reply. So a fault stays visible after a child has moved to another parent.
+
+Probes are datagrams, because streams send no large packets. The faults are gossiped, because they matter
+most without a quorum.
 """
 
 import logging

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""org.synod1.Job: a request that waits for units. A job outlasts its caller, but not the agent."""
+"""org.synod1.Job: a request that waits for units. A job outlasts its caller, but not the agent.
+
+A job has no Cancel(), because its request is already in the log.
+"""
 
 import asyncio
 from collections.abc import Callable

@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""org.synod1.Locks. The service only passes a descriptor on, so its restart affects no lock."""
+"""org.synod1.Locks. The service only passes a descriptor on, so its restart affects no lock.
+
+An advisory lock needs polkit's consent too, or any user could block root's lock. Users have no names of
+their own for locks, because uids differ between nodes.
+"""
 
 from dataclasses import asdict
 from typing import Any, Final

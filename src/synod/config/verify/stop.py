@@ -43,6 +43,7 @@ def _stop_timeout(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]
     found = unit.last("Service", *_STOP_KEYS)
     if found is None:
         if unit.value("Service", "Type") != "oneshot":
+            # This is so common that a warning would teach users to ignore the linter.
             message = "if a stop hangs, other nodes wait for DefaultTimeoutStopSec= (90s by default)"
             yield at_annotation(annotation, "no-stop-timeout", message, hint="add TimeoutStopSec=")
     elif _span(found[1].value, _STOP_DEFAULT) is None:

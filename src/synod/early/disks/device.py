@@ -207,6 +207,7 @@ def _is_writable(link: str) -> bool:
 
 
 def _is_claimed(node: str) -> bool:
+    # Never call this at intervals: a mount or mkfs at the same moment would fail.
     pid = os.fork()
     if not pid:
         try:

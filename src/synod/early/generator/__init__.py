@@ -8,6 +8,9 @@ of units that it may have to gate. Start reading at plan.py.
 It fails closed: a unit whose files contain the header is gated even if they cannot be parsed. It writes
 nothing until this node is a member of a cluster.
 
+A socket or path unit is placed with its service only by ColocateWith=, because many packages ship unused
+sockets.
+
 Generators run side by side, so the output of another generator cannot be read. Where it matters, this
 program runs the generators for /etc/fstab and for Quadlet files once more, into a directory of its own.
 

@@ -7,6 +7,8 @@ failed, the node declares itself lost: the expiry of its lease is then the proof
 online node to get its vote.
 
 For a poweroff, a single entry lists all nodes as leaving, and each then begins its own shutdown.
+
+Rescue and emergency mode count as a shutdown, because they stop the message bus.
 """
 
 from collections.abc import Callable

@@ -35,7 +35,7 @@ class Publisher:
         """Start the unit's hold if it is missing, lower a finished barrier, and update the unit's export."""
         view, observed, hold = self._view, self._view.observed(unit), self._view.observed(hold_of(unit))
         if not view.are_units_read:
-            return  # until then the previous agent's exports remain valid
+            return  # the previous agent's exports remain valid, or peers would stop bound dependents
         spec = view.spec(unit)
         grant = view.grant(unit)
         may_export = (

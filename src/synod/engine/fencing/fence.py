@@ -8,7 +8,8 @@ failure or a timeout proves nothing (docs/safety.md, 3.4). Each request names an
 machine that has rebooted since is not fenced. The confirmation of a disk is held back until the node has
 been silent for long enough (silence.py).
 
-A node whose agent was stopped is never switched. Its devices are only queried (docs/safety.md, 3.16).
+A node whose agent was stopped is not switched off for its units, because somebody may just have switched it
+on. Its devices are only queried (docs/safety.md, 3.16).
 """
 
 from collections.abc import Callable

@@ -6,6 +6,8 @@ the new members (dlm/core/lockspace.py). A member learns of those from its agent
 freeze: the lockspace has lost a member since the agent of another was stopped.
 
 Every node follows this, because it may become the leader. An agent that starts later misses the loss.
+
+The daemons are not asked, because they would blame each other if only their own connection failed.
 """
 
 from dataclasses import dataclass, field

@@ -5,6 +5,8 @@ Only the proof enters the log. The request does not, so no later leader or agent
 leaves nothing to undo (docs/safety.md, 3.4). If the leader is lost meanwhile, the outcome is unknown.
 
 A leader that is the target transfers the leadership first, because it could not record the proof.
+
+The target is not declared lost first, or a failed device would cost a healthy node its lease.
 """
 
 from dataclasses import dataclass, field

@@ -11,6 +11,8 @@ gate. If the agent has already replied, the gate exits without a request for the
 unit, and systemctl reports success. The race cannot be excluded, but it is most likely right after the
 cancellation, when a script runs its next command. So the agent withholds its reply for LINGER_USEC, and
 treats a start job that appears in that time as a new request of the same gate.
+
+Only the gate's own request is reverted, because PID 1 cancels jobs in the same way at a shutdown.
 """
 
 from collections.abc import Callable, Container

@@ -5,7 +5,8 @@ A restart job stops its unit and then starts it. The calls of the helper units d
 following cases, so the agent watches the job itself:
 
 - The gate of the start half calls the agent long after the user's command. That call is usually not a new
-  start request.
+  start request, which could undo a user's later stop of a provider. Required oneshots run again only at that
+  call, or a schema migration would run under the running service.
 - A stop job that replaces a restart causes no call, because the hold has already called for the restart.
 - A stop job that replaces a start causes no call either, because the hold starts only after its unit.
 """

@@ -13,6 +13,8 @@ handled here because it passes through the same steps; stop.py handles stop jobs
 3. Once the entries are committed, reconcile() repeats the start check and sends status texts to the client.
 4. The client gets its reply when the unit may start here, is up on another node or cannot start, or when the
    request times out. An await gets its reply when the provider is up on any node, including this node.
+
+A start ignores a provider in Wants= that is not starting, or it would wait for the timeout.
 """
 
 from typing import Final, assert_never

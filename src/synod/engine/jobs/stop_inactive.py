@@ -13,6 +13,8 @@ Two rules keep the cluster's own jobs from being taken for a user's stop:
 1. A target has a saved state only if it was active and no job of the cluster has affected it since.
 2. If that is uncertain, the agent assumes that there was no stop. It removes the saved state and starts the
    target again.
+
+JobRemoved cannot replace the target, because a try-restart sends that signal too.
 """
 
 from collections.abc import Iterable

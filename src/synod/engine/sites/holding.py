@@ -2,7 +2,11 @@
 """What a site's leader does about tickets by itself: it renews, releases and acquires them.
 
 The holder counts an expiry from the time at which it proposed a renewal. Every other site counts from the
-time at which it received that renewal, which is later (docs/safety.md, 10.2 and 10.3).
+time at which it received that renewal, which is later (docs/safety.md, 10.2 and 10.3). The commit of the
+renewal would not do, because it may have to wait for an election.
+
+The holder need not meet a ticket's conditions, because its attributes change when its replica becomes the
+primary.
 """
 
 from functools import partial

@@ -11,6 +11,7 @@ only shown in the unit's health (job_notes.py), and nothing is saved for the nex
 Invariants:
 
 1. A failed check stops a unit only with a job of this agent, so the stop is never taken for a user's.
+   A kill would cost a clean shutdown, and Restart=always would hide it.
 2. It stops no unit that the cluster could not start again because of a pause or a missing quorum.
 """
 

@@ -7,6 +7,8 @@ Usually the release of a grant reports a unit's exit. This module proposes ``Uni
   may have passed through other states. An exit that no agent observes triggers nothing.
 - An exclusive unit keeps its grant during a restart, and when it stops with a provider. Its hold announces
   the stop, but only the unit's later state shows whether it did exit, and whether it failed.
+
+An exclusive unit triggers OnFailure= at least once. Exactly once would need a counter in every row.
 """
 
 from dataclasses import replace

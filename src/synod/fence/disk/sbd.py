@@ -9,6 +9,8 @@ The daemon of sbd is not used. Without Pacemaker, it resets every node that lose
 
 "sbd message" succeeds even if its write fails (tools/findings/sbd-message-ignores-failed-write.sh). So a
 message counts from the moment at which it is read back, and must still be there after msgwait.
+
+"sbd ping" is no check, because its message can overwrite another node's "reset".
 """
 
 import mmap

@@ -71,7 +71,10 @@ class Activation:
 
 
 async def _refuse(address: str | None, name: str, text: str) -> None:
-    """Own a bus name until every call that is queued for it has received an error."""
+    """Own a bus name until every call that is queued for it has received an error.
+
+    The signal ActivationFailure is no alternative: dbus-daemon accepts it only from PID 1.
+    """
     connection = Connection(address, needs_unix_fds=False)
 
     def answer(message: Message) -> Message | None:

@@ -3,6 +3,8 @@
 
 Invariant: every entry that was dropped from the log is covered by a durable snapshot. So entries are
 dropped, and a leader's snapshot is applied and acknowledged, only after SnapshotPersisted.
+
+Entries are not kept until every follower has them, because one dead disk would fill the leader's memory.
 """
 
 from collections import deque

@@ -157,6 +157,9 @@ class State:
         An elector compares its whole log (section 3.6.1). A former elector is asked only by nodes that do
         not know of the change yet, and compares only its committed entries: it may have led after its own
         demotion, and have entries that no other node needs.
+
+        So a node with an empty log votes for any candidate. Otherwise a leader and a newly promoted voter
+        could not continue after a crash.
         """
         if self.name in self.electors:
             return self.log.is_up_to_date(last_term, last_index)

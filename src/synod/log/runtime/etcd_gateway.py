@@ -14,7 +14,8 @@ Synod's requests to etcd are repeatable:
 
 - A request is sent again if a reused connection turns out to be closed.
 - All pending requests are sent again when a response shows that etcd has a new leader, because a member
-  never responds to the writes that it forwarded to the lost leader.
+  never responds to the writes that it forwarded to the lost leader. A shorter timeout would take a slow disk
+  for a dead member.
 """
 
 import asyncio

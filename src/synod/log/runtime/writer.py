@@ -2,9 +2,9 @@
 """Writes a node's write-ahead log in a thread, so that the event loop does not wait for the disk.
 
 Writes that arrive during a sync are queued, and the next sync makes them durable together (group commit). A
-snapshot may be large, so a second thread writes it, and votes and entries do not wait for it. When the
-snapshot is durable, the log is rewritten to begin after it. The first failure is reported once, and nothing
-more is written.
+snapshot may be large, so a second thread writes it, and votes and entries do not wait for it: all nodes
+take theirs at about the same entry. When the snapshot is durable, the log is rewritten to begin after it.
+The first failure is reported once, and nothing more is written.
 """
 
 import asyncio

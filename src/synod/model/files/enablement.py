@@ -4,6 +4,8 @@
 The links of ``systemctl enable`` depend on each node's unit file, so the cluster distributes the request
 instead. A node carries it out whenever the drop-in is pending (store.py): at once, after its absence, or
 when it joins. A later ``systemctl disable`` on that node is not undone.
+
+The links stay systemd's own, because Debian's maintainer scripts read them.
 """
 
 from collections.abc import Iterator

@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Operations: the entries of the ticket registry's log. rules.py applies them."""
+"""Operations: the entries of the ticket registry's log. rules.py applies them.
+
+A site that cannot read an operation falls silent, so the first new operation needs feature levels for the
+registry.
+"""
 
 from dataclasses import dataclass
 from typing import TypeAlias

@@ -152,9 +152,11 @@ def _change(
         return replace(registry, tickets=tuple(one for one in registry.tickets if one is not ticket))
     old, wait = ticket.settings, change.acquire_after_usec
     settings = Settings(
+        # A new expiry waits for the next tenure, because nodes hold leases under the old one.
         expiry_usec=old.expiry_usec if change.expiry_usec is None else change.expiry_usec,
         acquire_after_usec=old.acquire_after_usec if wait is None else wait,
         preferred=old.preferred if change.preferred is None else change.preferred,
+        # This never changes, because a site may have forced the ticket without the registry's knowledge.
         is_manual=old.is_manual,
         conditions=old.conditions if change.conditions is None else change.conditions,
     )

@@ -9,6 +9,8 @@ heartbeat timeout.
 Each heartbeat says whether its sender is *idle*, and so uses the long interval from then on. The receiver's
 timeout follows only that announcement, so a change of the interval cannot cause a timeout. A child decides
 whether it is idle, and its parent follows.
+
+A silent connection is closed, because TCP's growing retransmission timeout makes a new one faster.
 """
 
 import asyncio

@@ -2,6 +2,8 @@
 """Affinity between units: PreferWith= and PreferApart=, whichever of the two units declares it.
 
 Computes the points that an affinity gives a node. Affinities are preferences and never rule a node out.
+The core's finite colocations are not used, because ``synodctl why`` could not explain a fraction of another
+unit's scores.
 Sources: synod-unit(5), "Placement"; for units that are not placed yet, Pacemaker's finite colocations.
 """
 

@@ -283,6 +283,7 @@ def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> b
 
 def is_heard(other: Row, row: Row) -> bool:
     """Whether the preferences of ``other`` affect the placement of ``row`` (Influence=)."""
+    # Influence=no applies once the unit has been up, so that a drain and a crash lead to the same node.
     return other.spec is None or other.spec.has_influence or not row.has_been_up
 
 

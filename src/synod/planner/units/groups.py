@@ -3,6 +3,7 @@
 
 A follower goes where the unit that it names goes. If it names several units, and one of them goes to another
 node, the others have to go there too, or the follower cannot run. This module finds a node for the group.
+A revocation names that node, or two followers could pull a unit back and forth.
 """
 
 from collections.abc import Iterator

@@ -3,6 +3,8 @@
 
 A move starts only some providers (model/providers.py). The planner makes no optional move that would leave
 such a unit down, whether that unit is moved itself or stops with the moved unit.
+
+An optional move starts no failed provider, because that would override FailureLimit=.
 """
 
 from synod.base.ids import UnitName

@@ -28,6 +28,8 @@ Since a plan depends only on the state, any node can plan in advance. A start re
 the leader would make for it, which saves the second of two commits. These grants are valid only if the
 request is applied to exactly the state for which they were planned. Otherwise the leader plans, as after any
 other entry.
+
+The log has no destinations for units that make room, because a half-executed plan may have become a bad one.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence

@@ -25,6 +25,7 @@ def is_healthy(session: Session) -> int:
     try:
         problems = [one for one in list_problems(session.inquire(methods.STATUS).data) if one.health]
     except SynodError as error:
+        # Not "unknown", for which monitoring systems often send no notification.
         problems = [Problem(Health.CRITICAL, str(error))]
     health = worst(problems)
     if output.is_json:

@@ -3,6 +3,8 @@
 
 A start pulls in the required units. So a unit is left out if that would start a unit that has to stay
 down, because Pacemaker keeps it stopped or because it is incomplete.
+
+No target wants all imported units, because it would later start units that were stopped on purpose.
 """
 
 import shlex
