@@ -7,7 +7,7 @@ import pytest
 from synod.base.errors import IndefiniteError, TimedOutError
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.systemd.bus import CallError, NoSuchUnitError, NotConnectedError
-from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
+from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX, JOBS_OUTSTANDING_MAX
 from synod.host.systemd.names import MANAGER, PATH
 from synod.host.systemd.shim import Connection, Message, MessageType, Variant
 
@@ -182,8 +182,7 @@ async def test_the_files_of_a_unit(manager, systemd):
     assert await manager.unit_files("off.service") == ()
     assert await manager.unit_files("none.service") == ()
     systemd.is_crowded = True
-    with pytest.raises(CallError, match="Too many calls"):  # which says nothing of the unit
-        await manager.unit_files("db.service")
+    assert await manager.unit_files("db.service")  # that error says nothing of the unit
 
 
 async def test_a_unit_stays_loaded_while_its_files_are_asked_for(manager, systemd):
@@ -212,6 +211,17 @@ async def test_units_that_are_read_together_are_released_together(manager, syste
     assert systemd.count("UnrefUnit") == 2
     await manager.unit_files("db.service")
     assert systemd.count("UnrefUnit") == 3
+
+
+@pytest.mark.parametrize("kind", ["service", "mount"])
+async def test_references_stay_within_the_match_rules_of_pid_1(manager, systemd, kind):
+    async with manager.retaining_units():
+        for unit in (f"u{number}.{kind}" for number in range(600)):
+            systemd.add(unit)
+            manager.watch(unit)
+            await manager.fresh_state(unit)
+            assert await manager.unit_files(unit)
+            assert systemd.count("RefUnit") - systemd.count("UnrefUnit") + 2 * JOBS_OUTSTANDING_MAX < 512
 
 
 async def test_a_unit_that_is_loaded_needs_no_reference_for_that(manager, systemd):

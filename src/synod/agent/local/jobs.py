@@ -65,7 +65,7 @@ WAKE_USEC_MAX: Final = Usec(USEC_PER_SEC)
 PREPARED_SEC: Final = 60.0
 """How long a unit that waits for its providers is kept loaded."""
 PREPARED_MAX: Final = 100
-"""The maximum number of units kept loaded. Each needs one of PID 1's 512 match rules at dbus-daemon."""
+"""The maximum number of units kept loaded. Each reference slows a daemon-reload."""
 STATUS_LENGTH_MAX: Final = 500
 """In characters: enough for the name of a resource agent, its exit status and its exit reason."""
 _REFUSALS: Final = {

@@ -4,6 +4,8 @@
 Soon after a unit has started, the agent reads its *run* from PID 1: the main process and the control group.
 The run is *sealed* if that process is still alive after the gate has closed. PID 1 begins no other run while
 it lives, so every later start finds the closed gate. The kernel alone then shows the end of the unit.
+
+PID 1 still does the orderly stop, or the agent would have to repeat its order, its signals and its commands.
 """
 
 import asyncio

@@ -14,11 +14,11 @@ from typing import Final
 from synod.base.errors import IndefiniteError
 from synod.base.ids import UnitName
 
-JOBS_OUTSTANDING_MAX: Final = 200
+JOBS_OUTSTANDING_MAX: Final = 150
 """The limit of unfinished jobs in each of the two lanes.
 
-systemd 252 adds a match rule for each job of a bus client, and loses its bus connection at the 513th. Two
-lanes of 200 stay below that (400 jobs worked).
+systemd 252 adds a match rule for each job of a bus client, and loses its bus connection at the 513th.
+The rest is left to references (manager.py).
 """
 
 Enqueue = Callable[[], Awaitable[str]]

@@ -25,7 +25,7 @@ from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSu
 from synod.host.systemd.cgroup import GROUPED
 from synod.host.systemd.job_history import JobHistory
 from synod.host.systemd.job_journal import JobJournal
-from synod.host.systemd.jobs import JobResult, Jobs
+from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX, JobResult, Jobs
 from synod.host.systemd.list_units import Rows
 from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, SERVICE, UNIT
 from synod.host.systemd.observer import Observer
@@ -40,6 +40,10 @@ RELOAD_TIMEOUT_USEC: Final = Usec(90 * USEC_PER_SEC)
 
 JOB_READS_MAX: Final = 3
 """How often a unit is read if its job keeps ending mid-read. Then the state is returned without job type."""
+
+REFERENCES_MAX: Final = 500 - 2 * JOBS_OUTSTANDING_MAX
+"""Like a job, each reference takes one of the 512 match rules that dbus-daemon allows PID 1."""
+RETAINED_MAX: Final = 50
 
 SHUTDOWN_TARGET: Final = UnitName("shutdown.target")
 RESCUE_TARGETS: Final = (UnitName("rescue.target"), UnitName("emergency.target"))
@@ -70,6 +74,8 @@ class Manager:
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
         """Units known to have a fragment of their own name, so no load is needed to rule out an alias."""
+        self._references: list[UnitName] = []
+        """All references of this connection."""
         self._referenced: set[UnitName] = set()
         """The units that this connection keeps loaded; see _keep_loaded()."""
         self._retained: list[UnitName] | None = None
@@ -98,7 +104,7 @@ class Manager:
     async def start_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> JobResult:
         """Start a unit and wait for the job.
 
-        Beyond 200 unfinished jobs, further jobs are enqueued one by one. An ``urgent`` job, such as a stop
+        Beyond JOBS_OUTSTANDING_MAX, further jobs are enqueued one by one. An ``urgent`` job, such as a stop
         or a mirror's start, overtakes them because other jobs wait for it. Only the unit's own timeouts
         limit the job. Raises the errors of Bus.call(), including NoSuchUnitError, and IndefiniteError if the
         end of the job was missed.
@@ -188,14 +194,28 @@ class Manager:
         await self._call("ThawUnit", "s", unit)
 
     async def ref_unit(self, unit: UnitName) -> None:
-        """Load a unit, and keep it loaded until unref_unit() or the end of this connection."""
-        if self._bus.peer is not None:
-            raise CallError("PID 1 keeps references only for clients of the bus", "")
-        await self._call("RefUnit", "s", unit)
+        """Load a unit, and keep it loaded until unref_unit() or the end of this connection.
+
+        Raises CallError at REFERENCES_MAX. The last quarter of that is left to _keep_loaded().
+        """
+        most = REFERENCES_MAX if unit.endswith(_KERNEL_TYPES) else REFERENCES_MAX * 3 // 4
+        if self._bus.peer is not None or len(self._references) >= most:
+            raise CallError("PID 1 keeps only some references, and only for clients of the bus", "")
+        self._references.append(unit)
+        try:
+            await self._call("RefUnit", "s", unit)
+        except CallError:
+            self._forget_reference(unit)
+            raise
 
     async def unref_unit(self, unit: UnitName) -> None:
         """Release the reference, so that PID 1 may unload the unit when it is inactive."""
+        self._forget_reference(unit)
         await self._call("UnrefUnit", "s", unit)
+
+    def _forget_reference(self, unit: UnitName) -> None:
+        with suppress(ValueError):  # it has ended with an earlier connection
+            self._references.remove(unit)
 
     async def properties(self, unit: UnitName) -> Mapping[str, Any]:
         """Return all properties of a unit in one snapshot (0.5 ms), Variants stripped."""
@@ -266,9 +286,7 @@ class Manager:
         except CallError:
             if await self._property(path, UNIT, "LoadState") != "loaded":
                 return ()  # the unit does not exist, is masked, or has a bad setting
-            if self._bus.peer is not None:
-                return await self.loaded_files(unit)
-            raise
+            return await self.loaded_files(unit)
         try:
             return await self.loaded_files(unit)
         finally:
@@ -276,10 +294,12 @@ class Manager:
                 await self.unref_unit(unit)
             else:
                 self._retained.append(unit)
+                if len(self._retained) > RETAINED_MAX:
+                    await self._release([self._retained.pop(0)])
 
     @asynccontextmanager
     async def retaining_units(self) -> AsyncIterator[None]:
-        """Keep the units of unit_files() loaded until the end of a block. Such blocks must not overlap.
+        """Keep the last units of unit_files() loaded during a block. Such blocks must not overlap.
 
         PID 1 loads a unit with all that it depends on, and unloads these with it. Without this, it would
         load a chain of units once for each of its members.
@@ -423,7 +443,7 @@ class Manager:
         PID 1 announces a unit that it has just loaded with UnitNew, which every read of it causes too.
         """
         if unit.endswith(_KERNEL_TYPES) and unit not in self._referenced:
-            with suppress(CallError):  # the unit does not exist or is masked
+            with suppress(CallError):  # the unit does not exist or is masked, or there are too many
                 await self.ref_unit(unit)
                 self._referenced.add(unit)
 
@@ -568,6 +588,7 @@ class Manager:
     def lost(self) -> None:
         """Fail all awaited jobs, and report the disconnect."""
         was_known, self._owner = bool(self._owner), ""
+        self._references.clear()
         self._referenced.clear()
         if self._retained:
             self._retained.clear()
