@@ -7,7 +7,7 @@ import pytest
 from synod.base.errors import IndefiniteError, TimedOutError
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.host.systemd.bus import CallError, NoSuchUnitError, NotConnectedError
-from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX, JOBS_OUTSTANDING_MAX
+from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
 from synod.host.systemd.names import MANAGER, PATH
 from synod.host.systemd.shim import Connection, Message, MessageType, Variant
 

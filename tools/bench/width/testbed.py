@@ -138,7 +138,9 @@ class Testbed:
         samples = [(time.monotonic(), self._counters())]
 
         def is_idle_since(at: float, counters: dict[tuple[str, str], float]) -> bool:
-            return self._since(counters)["all"] <= (time.monotonic() - at) * (self._idle["all"] + _BUSY_SHARE)
+            return self._since(counters)["all"] <= (time.monotonic() - at) * (
+                self._idle["all"] + _BUSY_SHARE
+            )
 
         while time.monotonic() < samples[0][0] + LIMIT_SEC:
             time.sleep(_WINDOW_SEC)
