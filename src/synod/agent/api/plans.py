@@ -28,7 +28,7 @@ async def state(call: Call, params: StateParams) -> PlanState:
     node, jobs = call.member.node, call.agent.jobs
     if not node.log_core.quorate:
         raise NotQuorateError("the cluster has no quorum, so no plan can be computed")
-    active = [unit for unit in params.get("units", ()) if (await jobs.read_retrying(UnitName(unit))).is_up]
+    active = list[str](await jobs.list_up(map(UnitName, params.get("units", ()))))
     if "files" not in params:
         return {"node": node.view.me, "image": _image(node.state), "active": active}
     surveys = await survey(call.agent, params["files"], params.get("units", ()))

@@ -57,7 +57,7 @@ def serve_peers(agent: Agent, calls: Calls) -> None:
 
 async def _here(agent: Agent, question: Question) -> Result:
     units = map(UnitName, filter(is_unit_name, question.units))
-    active = [unit for unit in units if (await agent.jobs.read_retrying(unit)).is_up]
+    active = await agent.jobs.list_up(units)
     foreign = await agent.foreign_files(dict(zip(question.names, question.digests, strict=False)))
     return Result(foreign=tuple(foreign), active=tuple(active))
 

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import replace
+from functools import partial
 from typing import Final, TypeVar
 
 from synod.agent.local.clock import from_monotonic
@@ -387,6 +388,15 @@ class JobRunner:
         while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (there is no signal)
             await asyncio.sleep(RECHECK_SEC)
         return seen
+
+    async def list_up(self, units: Iterable[UnitName]) -> list[UnitName]:
+        """List those that are up, retrying until PID 1 answers. A read would load each of the others."""
+        up = []
+        for unit in units:
+            may_be_up = self.parts.may_have(unit) or await _retrying(partial(self._manager.is_loaded, unit))
+            if may_be_up is not False and (await self.read_retrying(unit)).is_up:
+                up.append(unit)
+        return up
 
     async def adopt_oneshots(self, rows: Iterable[ListedUnit], units: Container[UnitName]) -> None:
         """Create the records that the listed ``units`` or parts lack. Raises the errors of Bus.call()."""

@@ -231,7 +231,10 @@ class StartCheck:
                 return False
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
-        return not self.pending(unit) and (is_running or pending_stop(self._view, unit) is None)
+        if earlier := self.pending(unit, missed):
+            self._last_missing[unit] = earlier
+            return False
+        return is_running or pending_stop(self._view, unit) is None
 
     @property
     def _awaits_upgrade(self) -> bool:
@@ -321,6 +324,9 @@ class StartCheck:
         if spec is not None and not any(self._readiness.serves(name, spec) for name in spec.after_any):
             names |= dict.fromkeys(spec.after_any)
         for name in [likely, *names] if likely in names else list(names):
+            row = self._view.row(name)
+            if not row.is_due and row.observed.groups.keys().isdisjoint(MOVING_STATES):
+                continue  # a quick test, because a unit may come after hundreds
             if name != unit and not self._readiness.serves(name, spec) and self._has_job(name):
                 return name
         return None

@@ -478,7 +478,7 @@ class Manager:
         # The first read has to load a unit that may be an alias. A masked unit may have been unmasked.
         is_proper = unit.startswith(_TEMPLATES) or unit in self._proper
         is_known = is_proper if last is None else last.load_state == "loaded"
-        if is_known and not self._watches.is_loaded(unit) and not await self._is_loaded(unit):
+        if is_known and not self._watches.is_loaded(unit) and not await self.is_loaded(unit):
             return brief_state(last.unit if last is not None else unit, control_group=group)
         row = await self._rows.read(unit)
         if row.active_state == "inactive" and (last is not None or row.job_id == 0):
@@ -510,7 +510,8 @@ class Manager:
         was_checked = await self._property(path_of(unit), UNIT, "ConditionTimestampMonotonic")
         return bool(was_checked) and not await self._property(path_of(unit), UNIT, "ConditionResult")
 
-    async def _is_loaded(self, unit: UnitName) -> bool:
+    async def is_loaded(self, unit: UnitName) -> bool:
+        """Whether PID 1 has a unit in memory. This does not load it."""
         try:
             await self._call("GetUnit", "s", unit)
         except NoSuchUnitError:

@@ -22,6 +22,8 @@ from synod.host.unit_files import path_of
 from synod.model.files.store import Files
 
 POLL_SEC: Final = 0.1
+FILE_USEC: Final = USEC_PER_SEC // 10
+"""What each file adds to the default timeout."""
 """The interval between queries while nodes install files: less than a daemon-reload takes."""
 _GOES_ON: Final = "the nodes go on installing the files; repeat the command to see the result"
 
@@ -75,7 +77,8 @@ def distribute(
 
 def _wait(session: Session, files: Files, show: Callable[[Stored], None]) -> Stored:
     """Wait until no online node is installing. Print the last known state, also after an interruption."""
-    deadline = time.monotonic() + (session.timeout_usec or CHANGE_USEC) / USEC_PER_SEC
+    usec = session.timeout_usec or CHANGE_USEC + len(files) * FILE_USEC
+    deadline = time.monotonic() + usec / USEC_PER_SEC
     stored, awaited = None, ""
     try:
         with session.output.waiting("the nodes to install the files"):
@@ -86,7 +89,7 @@ def _wait(session: Session, files: Files, show: Callable[[Stored], None]) -> Sto
                     return stored
                 if awaited != before:
                     session.output.note(f"Waiting for {awaited}.")
-                time.sleep(POLL_SEC)
+                time.sleep(POLL_SEC * (1 + len(files) // 100))  # each reply has all files
     except NoAgentError:
         raise IndefiniteError(f"this node's agent has stopped; {_GOES_ON}") from None
     except KeyboardInterrupt:
