@@ -8,17 +8,19 @@ Nothing is saved for the next agent either. An agent that finds a unit of a grou
 
 A step advances only the groups that a change concerns: of their units or direct providers, of an offer, or
 of the time. A change of a node or of the contact with it concerns all groups. Any other change of a unit
-reaches them within RECHECK_USEC.
+reaches them within RECHECK_USEC. Many groups are advanced in slices.
 """
 
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import PRIORITY_NOTICE, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.budget import PAUSE_USEC
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.recheck import RECHECK_USEC
 from synod.engine.floating.contacts import BOOT_USEC, Contacts
@@ -37,6 +39,8 @@ DEFER_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long a vacant group is left to a better node, which may be starting a provider."""
 SETTLE_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long a holder remembers a fault after its end. By then it has heard of any other holder."""
+GROUPS_MAX: Final = 25
+"""The size of a slice of groups, which takes about 20 ms."""
 _LASTING: Final = 1 << 62
 """The end of the memory of a fault that has not ended."""
 
@@ -101,6 +105,10 @@ class FloatingUnits:
         """The groups that have depended on each unit since it last changed."""
         self._due: dict[_Group, int] = {}
         """How many more times each group must be advanced."""
+        self._urgent: list[_Group] = []
+        self._may_slice = False
+        self._is_behind = False
+        """Whether a due group waits for its slice."""
         self._conditions: object = None
         """What all groups depend on, as of the last step."""
         self._replay_since: Usec | None = None
@@ -152,8 +160,7 @@ class FloatingUnits:
         if (conditions := (is_informed, self._read_conditions())) != self._conditions:
             self._conditions = conditions
             self._mark(self._groups)
-        due = list(filter(self._due.__contains__, self._groups)) if self._due else []
-        self._due = {group: self._due[group] - 1 for group in due if self._due[group] > 1}
+        due = self._take_due() if self._due else []
         for group in due:
             with view.defects.confine(*group.specs):
                 self._update(group, is_informed=is_informed)
@@ -166,6 +173,23 @@ class FloatingUnits:
             for unit in group.specs:
                 self._claimed.pop(unit, None)
                 self._claimed.update({} if group.claim is Claim.NONE else {unit: None})
+
+    def _take_due(self) -> list[_Group]:
+        """Return the groups to advance. Of more than GROUPS_MAX, only a tick takes some (budget.py)."""
+        chosen = dict.fromkeys(self._urgent)
+        if self._may_slice or len(self._due) <= GROUPS_MAX:
+            chosen |= dict.fromkeys(islice(self._due, GROUPS_MAX))
+        self._urgent, self._may_slice = [], False
+        self._is_behind = len(chosen) < len(self._due)
+        if self._is_behind:
+            self._view.after((self, "slice"), PAUSE_USEC, self._allow_slice)
+        for group in chosen:
+            if times := self._due.pop(group) - 1:
+                self._due[group] = times
+        return list(filter(chosen.__contains__, self._groups)) if chosen else []
+
+    def _allow_slice(self) -> None:
+        self._may_slice = True
 
     def _read_conditions(self) -> object:
         view, state = self._view, self._view.state
@@ -203,7 +227,7 @@ class FloatingUnits:
     def _regroup(self) -> None:
         view, known = self._view, {frozenset(group.specs): group for group in self._groups}
         self._is_outdated, self._groups, self._conditions = False, [], None
-        self._offers, self._audiences, self._readers = {}, {}, {}
+        self._readers, self._due, self._is_behind = {}, {}, False
         for units in floating.groups(view.state, self._specs):
             specs = {unit: self._specs[unit] for unit in units}
             if (group := known.get(frozenset(units))) is None:
@@ -212,6 +236,13 @@ class FloatingUnits:
                 group = _Group(specs=specs, since=view.now, claim=claim, revision=revision)
             group.specs = specs
             self._groups.append(group)
+        kept = [group for group in self._groups if group in self._offers]
+        self._offers = {group: self._offers[group] for group in kept}
+        self._audiences = {group: self._audiences.get(group, ()) for group in kept}
+        # A peer would take a claim that is missing from the offers for released.
+        self._urgent = [
+            one for one in self._groups if one not in self._offers and one.claim is not Claim.NONE
+        ]
         for unit in [unit for unit in self._claimed if unit not in self._specs]:
             del self._claimed[unit]
 
@@ -472,5 +503,5 @@ class FloatingUnits:
 
     @property
     def is_handing_over(self) -> bool:
-        """Whether units of a group that this node gives up are still stopping."""
-        return any(group.claim is Claim.RELEASING for group in self._groups)
+        """Whether units of a group that this node gives up are still stopping, or that is not known yet."""
+        return self._is_behind or any(group.claim is Claim.RELEASING for group in self._groups)
