@@ -80,7 +80,8 @@ async def list_units(call: Call, _: NoParams) -> list[UnitInfo]:
 @serves(methods.LIST_DEPENDENCIES)
 async def list_dependencies(call: Call, _: NoParams) -> list[UnitDependencies]:
     """Describe all units with their dependencies."""
-    return views.list_dependencies(call.member.node)
+    node = call.member.node
+    return views.list_dependencies(node, await describe_units(node))
 
 
 @serves(methods.BOUNDS)

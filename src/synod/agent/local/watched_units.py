@@ -13,7 +13,7 @@ from synod.base.usec import Usec
 from synod.config.load import LoadedUnit
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
-from synod.host.systemd.unitstate import ListedUnit
+from synod.host.systemd.unitstate import ListedUnit, UnitState
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
     DOWN_STATES,
@@ -136,9 +136,16 @@ class WatchedUnits:
         names = [*listed, *unread.intersection(self.tracked), *filter(parts.may_have, unread)]
         names += await self._jobs.review_records(is_record_due)
         names += [name for unit in self._differing for name in (unit, *parts.owners(unit))]
-        read = await read_each(sorted(self._watched.keys() & names), self._jobs.read)
-        # A change after a unit's read was already reported. Use that state, because the read is older.
-        return tuple(map(self._jobs.latest, read)), started
+        read = await read_each(sorted(self._watched.keys() & names), self._read)
+        return tuple(self._latest(*one) for one in read), started
+
+    async def _read(self, unit: UnitName) -> tuple[LocalUnit, UnitState | None]:
+        return await self._jobs.read(unit), self._manager.last_state(unit)
+
+    def _latest(self, seen: LocalUnit, state: UnitState | None) -> LocalUnit:
+        """Return a change that was reported after a read. To convert all again would delay heartbeats."""
+        is_plain = seen.is_gone and not (seen.remains or self._jobs.parts.may_have(seen.unit))
+        return seen if is_plain and state is self._manager.last_state(seen.unit) else self._jobs.latest(seen)
 
     async def _read_starts(self, listed: Listing, wanted: set[UnitName]) -> dict[UnitName, Usec]:
         """Return ``SpecsLoaded.started``. Units with a grant file are skipped, because each costs a call."""

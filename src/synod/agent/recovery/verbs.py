@@ -229,7 +229,7 @@ class Recovery:
         A machine that is not a member replies as recover() does.
         """
         try:
-            backup, state = decode_backup(read_file(path, BACKUP_BYTES_MAX))
+            backup, state = await asyncio.to_thread(decode_backup, read_file(path, BACKUP_BYTES_MAX))
         except MalformedError as error:
             raise RefusedError(f"cannot restore '{name}': {error}") from None
         title = f"'{name}' is a backup of the cluster '{state.cluster}' ({state.cluster_id})"

@@ -229,9 +229,11 @@ class StartCheck:
             if not (serves(name) or self._has_completed(name, spec) or self._comes_later(name, unit)):
                 self._last_missing[unit] = name
                 return False
-        if spec.requires_any and not any(map(serves, spec.requires_any)):
-            return False
-        if earlier := self.pending(unit, missed):
+        has_choice = not spec.requires_any or any(map(serves, spec.requires_any))
+        return has_choice and self._is_in_order(unit, missed, is_running=is_running)
+
+    def _is_in_order(self, unit: UnitName, likely: UnitName, *, is_running: bool) -> bool:
+        if earlier := self.pending(unit, likely):
             self._last_missing[unit] = earlier
             return False
         return is_running or pending_stop(self._view, unit) is None
@@ -324,8 +326,8 @@ class StartCheck:
         if spec is not None and not any(self._readiness.serves(name, spec) for name in spec.after_any):
             names |= dict.fromkeys(spec.after_any)
         for name in [likely, *names] if likely in names else list(names):
-            row = self._view.row(name)
-            if not row.is_due and row.observed.groups.keys().isdisjoint(MOVING_STATES):
+            row = self._view.state.rows.get(name)
+            if row is None or (not row.is_due and row.observed.groups.keys().isdisjoint(MOVING_STATES)):
                 continue  # a quick test, because a unit may come after hundreds
             if name != unit and not self._readiness.serves(name, spec) and self._has_job(name):
                 return name

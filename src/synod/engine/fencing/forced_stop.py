@@ -7,8 +7,8 @@ would cut short a stop command that must succeed (docs/safety.md, 3.2 and 3.7). 
 spare it that, for the first half of the time that is left until the reset.
 
 The host can end a *killable* unit and prove its end without PID 1 (docs/safety.md, 3.24). The others need
-PID 1, so the killable ones must not occupy it: they take *turns* to get their stop jobs. In a *crowd* of more
-than TURNS_MAX, those without data come last, and are killed early if PID 1 could not stop them in time.
+PID 1, so the killable ones must not occupy it: they take *turns* to get their stop jobs. In a *crowd* of
+more than TURNS_MAX, those without data come last, and are killed early if PID 1 could not stop them in time.
 
 Invariants:
 

@@ -139,10 +139,12 @@ def has_current_state(node: Node) -> bool:
     return node.log_core.quorate and node.view.is_current and not node.trouble
 
 
-def list_dependencies(node: Node) -> list[UnitDependencies]:
-    """Like list_units(), and add ``dependencies``: the units that each key, such as BindsTo, names."""
-    rows = node.state.rows
-    return [{**one, "dependencies": _dependencies(rows[UnitName(one["unit"])])} for one in list_units(node)]
+def list_dependencies(node: Node, units: list[UnitInfo] | None = None) -> list[UnitDependencies]:
+    """Add ``dependencies`` to list_units(): the units that each key, such as BindsTo, names."""
+    described = list_units(node) if units is None else units
+    return [
+        {**one, "dependencies": _dependencies(node.view.row(UnitName(one["unit"])))} for one in described
+    ]
 
 
 def _dependencies(row: Row) -> dict[str, list[str]]:
