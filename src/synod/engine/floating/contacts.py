@@ -27,6 +27,9 @@ BOOT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The wait after the start of this agent, in which the running agents connect to it."""
 REPEAT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """The interval at which an unanswered message is repeated."""
+FEW_OFFERS: Final = 25
+OFFER_USEC: Final = Usec(500)
+"""The pause after a message, for each offer beyond FEW_OFFERS. That is ten times the cost of its decoding."""
 
 
 @dataclass(slots=True)
@@ -42,6 +45,7 @@ class _Peer:
     sent: int = 0
     """The sequence number of the last message to the peer; 0 if a message is due."""
     repeat_at: int = 0
+    quiet_until: int = 0
 
 
 class Contacts:
@@ -62,6 +66,8 @@ class Contacts:
         self._changed: dict[UnitName, None] = {}
         self.sequence = 1
         """Increases with every change of this node's offers."""
+        self.has_unsent = False
+        """Whether a message waits for the end of a pause."""
 
     # Events
 
@@ -190,7 +196,7 @@ class Contacts:
 
     def publish(self, offers: tuple[Offer, ...], nodes: Iterable[NodeName]) -> int | None:
         """Send the offers to these nodes and to those that have sent any. Return when to call this again."""
-        view, due = self._view, list[int]()
+        view, due, self.has_unsent = self._view, list[int](), False
         if offers is not self._offers:  # most steps repeat the tuple, and must not compare its items
             self._offers, self.sequence = offers, self.sequence + (offers != self._offers)
         for name in dict.fromkeys((*nodes, *(name for name, one in self._peers.items() if one.is_heard))):
@@ -198,7 +204,13 @@ class Contacts:
             if not view.is_reachable(name):
                 continue
             is_open = self._seen(peer) < self.sequence
-            if peer.sent != self.sequence or (is_open and peer.repeat_at <= view.now):
+            is_due = peer.sent != self.sequence or (is_open and peer.repeat_at <= view.now)
+            if is_due and view.now < peer.quiet_until:
+                due.append(peer.quiet_until)
+                self.has_unsent = True
+                continue
+            if is_due:
+                peer.quiet_until = view.now + max(len(offers) - FEW_OFFERS, 0) * OFFER_USEC
                 peer.sent, peer.repeat_at = self.sequence, Usec(view.now + REPEAT_USEC)
                 message = Offers(
                     agent=self._agent,

@@ -504,4 +504,5 @@ class FloatingUnits:
     @property
     def is_handing_over(self) -> bool:
         """Whether units of a group that this node gives up are still stopping, or that is not known yet."""
-        return self._is_behind or any(group.claim is Claim.RELEASING for group in self._groups)
+        is_late = self._is_behind or self.contacts.has_unsent
+        return is_late or any(group.claim is Claim.RELEASING for group in self._groups)
