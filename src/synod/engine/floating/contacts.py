@@ -29,7 +29,7 @@ REPEAT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """The interval at which an unanswered message is repeated."""
 FEW_OFFERS: Final = 25
 OFFER_USEC: Final = Usec(500)
-"""The pause after a message, for each offer beyond FEW_OFFERS. That is ten times the cost of its decoding."""
+"""The pause after a message, for each offer beyond FEW_OFFERS. Its decoding takes a tenth of that."""
 
 
 @dataclass(slots=True)
