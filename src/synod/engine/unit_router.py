@@ -110,7 +110,7 @@ class UnitRouter:
         with self._view.defects.confine(subject):
             self._follow(unit, was_stopping=was_stopping)
         self._view.outbox.enqueue([subject])
-        self._components.barriers.advance_served()
+        self._components.barriers.advance_served(subject)
 
     def _follow(self, unit: LocalUnit, *, was_stopping: bool) -> None:
         is_over = self._view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up

@@ -21,6 +21,24 @@ UNITS_MAX: Final = 50
 """The size of a slice. So many starts, with their grant files and their calls to PID 1, take about 20 ms."""
 PAUSE_USEC: Final = Usec(1 * USEC_PER_MSEC)
 """The time between two slices. Any timer lets the host's loop run first, so this is its shortest."""
+ITEM_USEC: Final = 200
+"""Several times what a pass takes for one of its items."""
+
+
+class Pause:
+    """Spaces out a pass over many items, which would otherwise follow each of as many events."""
+
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
+        self.end = Usec(0)
+
+    def defers(self, count: int, action: Callable[[], None] | None = None) -> bool:
+        """Whether a pass must wait for a timer with this action. If not, the pause after it begins."""
+        if self._view.now < self.end:
+            self._view.timers.set(self, self.end, action)
+            return True
+        self.end = Usec(self._view.now + max(count - UNITS_MAX, 0) * ITEM_USEC)
+        return False
 
 
 class Budget:

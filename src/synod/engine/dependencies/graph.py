@@ -197,10 +197,12 @@ def pending_stop(view: NodeView, unit: UnitName) -> UnitName | None:
     A stop job runs before a start job, whichever unit is ordered first (systemd.unit(5), After=). A stop is
     ignored if its node is not online, or if the stop may be stuck.
     """
-    edges, nodes = view.state.edges, view.state.nodes
-    for row in map(view.row, (*edges.after.get(unit, ()), *edges.before.get(unit, ()))):
-        is_replaced = is_replaced_by(row, view.row(unit))
-        if (row.desired is Desired.STOPPED or is_replaced) and row.unit != unit:
+    edges, nodes, own = view.state.edges, view.state.nodes, view.row(unit)
+    names = (*edges.after.get(unit, ()), *edges.before.get(unit, ()))
+    for row in filter(None, map(view.state.rows.get, names)):
+        is_replaced = is_replaced_by(row, own)
+        may_stop = row.desired is Desired.STOPPED and (row.grants or "deactivating" in row.observed.groups)
+        if (may_stop or is_replaced) and row.unit != unit:
             states = UP_STATES + MOVING_STATES if is_replaced else ("deactivating",)
             hosts = [grant.node for grant in row.grants.values()]
             hosts += [name for name, state in row.observed.items() if state in states]

@@ -29,14 +29,16 @@ A dependent that names the provider in StopAfter= gets its stop job in step 3 to
 wait for it. The barrier of that dependent then waits until the provider is down.
 """
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import filterfalse
 from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.context.budget import Pause
 from synod.engine.context.job_tracker import OnDone
 from synod.engine.context.stops import Stops
 from synod.engine.context.view import EPOCH_NONE, NodeView
@@ -107,6 +109,8 @@ class _ServedBarrier:
     jobs: dict[int, None] = field(default_factory=dict)
     spared: dict[UnitName, None] = field(default_factory=dict)
     """The dependents whose own restart or start waits for the provider's restart."""
+    awaited: Sequence[UnitName] = ()
+    """The units that it has last waited for."""
     awaits_log: bool = False
     progressed_at: int = 0
     """When a unit of StopAfter= was last seen to be stopping, in microseconds on this node's clock."""
@@ -136,6 +140,7 @@ class StopBarriers:
         self.mirror_stops: Final = MirrorStops(view)
         self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
         """Propagated restarts by job number: the restarted unit, and the unit whose restart caused it."""
+        self._pause = Pause(view)
         self._unawaited: dict[UnitName, None] = {}
         """Dependents that a barrier stops without waiting for them (StopAfter=), until they are down."""
 
@@ -403,20 +408,25 @@ class StopBarriers:
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
                 served.jobs[self.mirror_stops.stop(message.unit, target.unit, self._stop_done)] = None
-        for name in propagated:
-            if self.mirror_stops.is_known_down(name):
-                continue
-            if self._is_stopping_first(name, message.unit) or self._has_alternative(name, message.unit):
-                continue
-            if stops_after(view, name, message.unit):
-                self.stop_with(name, message.unit)
-                self._unawaited[name] = None
-            elif self._comes_back(served, name):
-                self._spare(served, name)
-            elif (job := self.stop_with(name, message.unit, self._stop_done)) is not None:
-                served.jobs[job] = None
+        for name in filterfalse(self.mirror_stops.is_known_down, propagated):
+            if not (
+                self._is_stopping_first(name, message.unit) or self._has_alternative(name, message.unit)
+            ):
+                self._stop_dependent(served, name)
         view.outbox.enqueue([message.unit])
         return self._serve_further(served)
+
+    def _stop_dependent(self, served: _ServedBarrier, unit: UnitName) -> None:
+        view, seen = self._view, self._view.observed(unit)
+        if stops_after(view, unit, served.unit):
+            self.stop_with(unit, served.unit)
+            self._unawaited[unit] = None
+        elif self._comes_back(served, unit):
+            self._spare(served, unit)
+        elif seen.is_up and seen.job == "stop" and view.jobs.is_being_stopped(unit):
+            self.note_stopped_by(unit, served.unit)  # hundreds of providers would each add a job
+        elif (job := self.stop_with(unit, served.unit, self._stop_done)) is not None:
+            served.jobs[job] = None
 
     def _comes_back(self, served: _ServedBarrier, unit: UnitName) -> bool:
         """Whether a dependent is down or going down, and has a job that starts it after a restart."""
@@ -471,12 +481,18 @@ class StopBarriers:
                 del served.jobs[done.job]
                 self._serve_further(served)
 
-    def advance_served(self) -> None:
-        """Advance every served barrier: its dependents may be down by now, or have another provider."""
+    def advance_served(self, changed: UnitName | None = None) -> None:
+        """Advance every served barrier: its dependents may be down by now, or have another provider.
+
+        Many barriers are advanced together only after a pause, except those that wait for ``changed``.
+        """
+        due = list(self._served.values())
+        if self._pause.defers(len(due), self.advance_served):
+            due = [served for served in due if changed in served.awaited]
         for unit in list(self._unawaited):
             with self._view.defects.confine(unit):
                 self._repeat_unawaited_stop(unit)
-        for served in list(self._served.values()):
+        for served in due:
             with self._view.defects.confine(served.unit):
                 self._serve_further(served)
 
@@ -485,6 +501,7 @@ class StopBarriers:
         if served.jobs or self._served.get((served.peer, served.unit)) is not served:
             return  # finishing one barrier may have finished the next in the caller's list
         remaining = self._remaining(served.unit)
+        served.awaited = remaining or served.ordered_after
         if remaining:
             self._stop_again(served, remaining)
             return

@@ -14,7 +14,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec, format_span
 from synod.base.walks import components
-from synod.engine.context.budget import UNITS_MAX
+from synod.engine.context.budget import Pause
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.graph import direct_dependencies
 from synod.engine.dependencies.readiness import Readiness
@@ -29,8 +29,6 @@ from synod.planner.units.move_check import affected
 from synod.planner.units.plan import plan
 from synod.planner.units.roles import awaited_standby, has_waiting_role
 
-UNIT_USEC: Final = 200
-"""The pause between two evaluations of a move, for each unit beyond UNITS_MAX. Each visits all its units."""
 NAMES_MAX: Final = 5
 """The number of units that one line names. A drain may move hundreds."""
 
@@ -51,7 +49,7 @@ class _Wait:
     timeout_usec: Usec
     deadline: Usec
     """``timeout_usec`` after the last progress, which is a status that the client had not seen yet."""
-    quiet_until: Usec = Usec(0)  # noqa: RUF009 (an int)
+    pause: Pause
     fail_at: Usec | None = None
     """When to report the current failure. The delay lets a node's late report correct the result."""
     shown: dict[str, None] = field(default_factory=dict)
@@ -116,6 +114,7 @@ class MoveReplies:
             since=view.state.applied,
             timeout_usec=timeout,
             deadline=Usec(view.now + timeout),
+            pause=Pause(view),
         )
         return self._waits[client]
 
@@ -134,10 +133,8 @@ class MoveReplies:
         """Reply to the clients whose units have moved or cannot move, and show progress to the others."""
         now = self._view.now
         for client, wait in list(self._waits.items()):
-            if now < wait.quiet_until:
-                self._view.timers.at_latest((self, "pause"), wait.quiet_until)
+            if wait.pause.defers(len(wait.expected)):
                 continue
-            wait.quiet_until = Usec(now + max(len(wait.expected) - UNITS_MAX, 0) * UNIT_USEC)
             result = self._evaluate(wait)
             has_failed = result.outlook is Outlook.UNSATISFIABLE
             wait.fail_at = (wait.fail_at or Usec(now + FAILURE_USEC)) if has_failed else None
@@ -152,7 +149,7 @@ class MoveReplies:
             elif wait.deadline <= now:
                 text = f"no progress for {format_span(wait.timeout_usec)}, but the units may still move"
                 self._end(client, ExitStatus.TIMEOUT, f"{text}: {result.text}")
-        ends = (max(wait.fail_at or wait.deadline, wait.quiet_until) for wait in self._waits.values())
+        ends = (max(wait.fail_at or wait.deadline, wait.pause.end) for wait in self._waits.values())
         self._view.timers.set(self, min(ends) if self._waits else None)
 
     def _evaluate(self, wait: _Wait) -> CheckResult:
