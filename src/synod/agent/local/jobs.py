@@ -41,7 +41,7 @@ from synod.host.systemd.jobs import JobMissedError
 from synod.host.systemd.manager import Manager
 from synod.host.systemd.stop_commands import may_kill
 from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state
-from synod.host.systemd.watches import RETRY_SEC
+from synod.host.systemd.watches import READERS, RETRY_SEC
 from synod.loop.tasks import spawn
 from synod.model.stop_origin import StopOrigin
 from synod.model.unit_state import (
@@ -142,6 +142,8 @@ class JobRunner:
         self._rereading: dict[UnitName, None] = {}
         """The units that were reported as unclear, until a later read has been reported."""
         self._killing: dict[UnitName, None] = {}
+        self._endings: Final = asyncio.Semaphore(2 * READERS)
+        """Spreads the results of jobs over turns of the loop. Hundreds of a single unit may end together."""
         self._freezer: Final = Freezer(manager)
         self.killer: Final = Killer(manager, self._report_last)
         self._prepared: dict[UnitName, asyncio.Event] = {}
@@ -289,7 +291,8 @@ class JobRunner:
             with contextlib.suppress(SynodError):
                 is_named = await stop_origins.was_named(self._manager, effect.unit, job_id)
         is_unread = result == "done" and effect.unit.startswith(_LEAVES_NOTHING)
-        unit = LocalUnit(unit=effect.unit) if is_unread else await self.read(effect.unit)
+        async with self._endings:
+            unit = LocalUnit(unit=effect.unit) if is_unread else await self.read(effect.unit)
         if effect.unit in self._prepared:  # only after the read, because dependents wait for its result
             self._prepared.pop(effect.unit).set()
         self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text, is_named=is_named))
