@@ -14,7 +14,7 @@ from synod.config.terms import parse_condition
 from synod.engine.cluster.planning import SLICES_PER_PIECE
 from synod.engine.cluster.replica import Replica
 from synod.engine.context.budget import UNITS_MAX
-from synod.engine.floating.controller import FloatingUnits
+from synod.engine.floating.controller import GROUPS_MAX, FloatingUnits
 from synod.engine.protocol.effects import (
     Effect,
     MarkStop,
@@ -195,6 +195,45 @@ def test_the_work_for_floating_groups_grows_with_their_number(monkeypatch: pytes
     monkeypatch.setattr(FloatingUnits, "_advance", counted)
     (few, _), (many, while_idle) = work(4), work(32)
     assert (many <= 1.5 * few, while_idle) == (True, 0), (few, many)
+
+
+@pytest.mark.slow
+def test_many_floating_groups_fail_over_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = formed(spec(f"f{number}", instances=None, is_floating=True) for number in range(4 * GROUPS_MAX))
+    start_all(world)
+    wait_until_all_run(world)
+    steps, updates, update = record_steps(world), Counter[int](), FloatingUnits._update
+
+    def counted(*arguments: object, **keywords: object) -> None:
+        updates[len(steps)] += 1
+        update(*arguments, **keywords)
+
+    monkeypatch.setattr(FloatingUnits, "_update", counted)
+    ask(world, Drain(node=A, is_drained=True, is_waiting=True))
+    world.run(SEC)
+    assert all(world.active(unit) in ([B], [C]) for unit in world.specs)
+    assert max(updates.values()) <= 3 * GROUPS_MAX
+
+
+@pytest.mark.slow
+def test_many_providers_stop_after_their_dependent_without_a_job_for_each() -> None:
+    names = [f"p{number}" for number in range(UNITS_MAX + 20)]
+    web = on("web", "b", part_of=" ".join(names), after=" ".join(names))
+    world = formed([*(on(name, "a") for name in names), web])
+    start_all(world)
+    wait_until_all_run(world)
+    behave(world, "web", "b", stop_usec=2 * SEC)
+    world.systemctl("a", "stop", u(names[0]))
+    world.run(500 * MSEC)
+    steps = record_steps(world)
+    for name in names[1:]:
+        world.systemctl("a", "stop", u(name))
+    world.run(500 * MSEC)
+    assert all(world["a"].services.is_in_use(u(name)) for name in names)
+    world.run(3 * SEC)
+    assert not any(map(world.active, world.specs))
+    jobs = [one for _, effects in steps for one in effects if isinstance(one, RunJob)]
+    assert sum(one.unit == web.unit for one in jobs) <= 3
 
 
 def test_a_ticket_visits_no_preference_of_other_units() -> None:

@@ -423,7 +423,7 @@ class StopBarriers:
             self._unawaited[unit] = None
         elif self._comes_back(served, unit):
             self._spare(served, unit)
-        elif seen.is_up and seen.job == "stop" and view.jobs.is_being_stopped(unit):
+        elif not seen.is_down and seen.job == "stop" and view.jobs.is_being_stopped(unit):
             self.note_stopped_by(unit, served.unit)  # hundreds of providers would each add a job
         elif (job := self.stop_with(unit, served.unit, self._stop_done)) is not None:
             served.jobs[job] = None
