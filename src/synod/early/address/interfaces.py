@@ -197,13 +197,17 @@ def take(
     holdings: list[Holding],
     seconds: float,
     own_macs: tuple[bytes, ...],
-) -> None:
-    """Probe for ``seconds``, then add the address. Raises AddressError or OSError."""
+) -> Segment | None:
+    """Probe for ``seconds``, then add the address. Raises AddressError or OSError.
+
+    Return the segment of the probe, if there was one, so that the address need not wait until it is closed.
+    """
     require_carrier(address, link)
     own = own_addresses(address.family, holdings)
     require_configuration(address, link, own)
-    if link.has_neighbours and seconds:
-        mac = Segment(link, address, own_macs).probe(seconds)
+    segment = Segment(link, address, own_macs) if link.has_neighbours and seconds else None
+    if segment is not None:
+        mac = segment.probe(seconds)
         if mac is not None:
             who = show_mac(mac) if any(mac) else "a neighbour with an unknown MAC address"
             raise AddressError(
@@ -225,6 +229,7 @@ def take(
             kernel.delete(address, link.index)
             reason = "this kernel cannot mark addresses; Linux 5.18 or later is needed"
             raise AddressError(f"{address}: {reason}", 6)
+    return segment
 
 
 def is_old_kernel() -> bool:

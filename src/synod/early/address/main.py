@@ -80,9 +80,10 @@ def start(address: Address, kernel: Kernel) -> int:
     parse_link_timeout(setting("SYNOD_LINK_TIMEOUT_SEC"))  # a wrong value must fail the start
     parse_announce_interval(setting("SYNOD_ANNOUNCE_SEC"))
     wanted = setting("SYNOD_INTERFACE")
+    segment = None
     if link is None:
         link = choose_link(address, links, holdings, wanted)
-        take(address, link, kernel, holdings, seconds, tuple(each.mac for each in links.values()))
+        segment = take(address, link, kernel, holdings, seconds, tuple(each.mac for each in links.values()))
     elif wanted and link.name != wanted:
         reason = f"is already on {link.name}, not on {wanted}; stop this unit, then start it"
         raise AddressError(f"{address} {reason}")
@@ -90,7 +91,8 @@ def start(address: Address, kernel: Kernel) -> int:
         BY_NETWORK.write(address)
     else:
         BY_NETWORK.remove(address)
-    segment = Segment(link, address) if link.has_neighbours else None
+    if segment is None and link.has_neighbours:
+        segment = Segment(link, address)
     announce(segment)
     OWNED.write(address)  # only now after a handover: a failed adoption leaves the address to Pacemaker
     _signal.signal(_signal.SIGTERM, lambda *_: terminate(address))
