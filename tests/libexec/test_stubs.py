@@ -31,6 +31,7 @@ def test_a_stub_runs_its_program_or_fails(name, tmp_path):
         "generators/synod-generator",
         "libexec/synod-wait",
         "libexec/synod-address",
+        "libexec/synod-mount-users",
         "libexec/synod-ocf-program",
     ],
 )

@@ -5,13 +5,15 @@ A process *uses* a mount if an open file, a mapped file, or its working or root 
 compared by mount ID (proc_pid_fdinfo(5)). fuser(1) compares devices, and so cannot distinguish a bind mount
 from the file system that it comes from.
 
+system_calls is imported on demand, and always before a namespace is entered. The proof for a block device
+that is free needs none of it, and ctypes would add a quarter to its time.
+
 The caller must be root and have a single thread. Source: mount_namespaces(7), setns(2).
 """
 
 import posix
 
 from synod.early.mount_table import Mount, read_table, read_text, top_mount
-from synod.early.system_calls import inotify_watch, setns, umount2
 
 NAMED_MAX = 5
 _CLONE_NEWNS = 0x20000
@@ -112,19 +114,21 @@ class _Entered:
     """Runs a block in a namespace, with a descriptor of our own /proc. Raises OSError."""
 
     def __init__(self, inode: int, path: str) -> None:
-        self._inode, self._path = inode, path
+        from synod.early.system_calls import setns
+
+        self._inode, self._path, self._setns = inode, path, setns
 
     def __enter__(self) -> int:
         with _Opened("/proc") as proc, _Opened(_OWN) as home, _Opened(self._path) as target:
             if posix.fstat(target).st_ino != self._inode:
                 raise ProcessLookupError(self._path)
-            setns(target, _CLONE_NEWNS)
+            self._setns(target, _CLONE_NEWNS)
             self._proc, self._home = posix.dup(proc), posix.dup(home)
         return self._proc
 
     def __exit__(self, *_: object) -> None:
         try:
-            setns(self._home, _CLONE_NEWNS)
+            self._setns(self._home, _CLONE_NEWNS)
         except OSError:
             raise SystemExit("Cannot return to the mount namespace of PID 1.") from None
         posix.close(self._proc)
@@ -133,6 +137,8 @@ class _Entered:
 
 def detach(namespace: Namespace, mount: Mount) -> bool:
     """Unmount a mount and those below it, even if they are in use. Return whether it is gone."""
+    from synod.early.system_calls import umount2
+
     try:
         with _Entered(namespace.inode, namespace.path) as proc:
             for _ in namespace.table:  # a sandbox may have stacked several mounts of it on the path
@@ -202,6 +208,8 @@ def is_on(link: str, mount: Mount) -> bool:
 
 def _superblock_device(link: str) -> tuple[int, int]:
     """Return the device that mountinfo shows for a file. stat(2) has another for each subvolume of btrfs."""
+    from synod.early.system_calls import inotify_watch
+
     fd = inotify_watch(link.encode())
     try:
         number = read_text(f"/proc/self/fdinfo/{fd}").partition(" sdev:")[2].partition(" ")[0]
