@@ -526,6 +526,16 @@ def test_what_status_imports(agent: ScriptedAgent) -> None:
     assert sum(name.startswith("synod.") for name in loaded) <= 45
 
 
+def test_a_unit_with_a_file_of_its_own_needs_no_index(tmp_path) -> None:
+    (tmp_path / "etc/systemd/system").mkdir(parents=True)
+    (tmp_path / "etc/systemd/system/db.service").write_text("[X-Synod]\n")
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "SYNOD_ROOT": str(tmp_path)}
+    argv = (sys.executable, "-Bvm", "synod", "move", "db")
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False, env=environment)
+    assert "the agent of this node is not running" in done.stderr
+    assert re.findall(r"^import '(synod\.(?:config|host))'", done.stderr, re.MULTILINE) == []
+
+
 def test_run_returns_plain_statuses() -> None:
     assert isinstance(run(["--version"]), int)
 

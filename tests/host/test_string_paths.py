@@ -4,7 +4,7 @@
 import sys
 from contextlib import contextmanager
 
-from synod.config.dropins import has_own_file, scan
+from synod.config.dropins import scan
 from synod.config.load import load_unit
 from synod.config.settings import load_settings
 from synod.config.specifiers import Host
@@ -61,7 +61,6 @@ def test_the_unit_files_of_an_instance(tmp_path):
         tree = UnitTree(scan(tmp_path))
         assert len(tree.versions(UNIT)) == 1
         assert not tree.names(UNIT)
-        assert not has_own_file(tmp_path, UNIT)
         assert load_unit(tree.index, UNIT, Host()).annotation is not None
         assert Generated(paths).set_fallbacks({}).removed == (UNIT,)
 

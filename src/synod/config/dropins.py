@@ -2,7 +2,6 @@
 """The unit files below a root, as pathlib's paths. early/unit_search.py has the rules that find them."""
 
 import os
-import stat
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -82,14 +81,6 @@ def scan(root: Path) -> UnitIndex:
     """Index the unit directories below a root, skipping those that are missing or unreadable."""
     root = root.absolute()
     return UnitIndex(root, tuple(root / name for name in SEARCH_PATH))
-
-
-def has_own_file(root: Path, name: str) -> bool:
-    """Return whether a regular file defines this name, so that it is no alias. Much faster than scan()."""
-    for directory in SEARCH_PATH:
-        with suppress(OSError):
-            return stat.S_ISREG(os.lstat(f"{root}/{directory}/{name}").st_mode)
-    return False
 
 
 def follow(root: Path, path: Path) -> Path:

@@ -5,7 +5,9 @@ Only the syntax is checked. The agent is queried for existing names only for she
 suggestion after an error. Source: systemctl(1), for unit names without a suffix.
 """
 
+import os
 import re
+import stat
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
@@ -22,7 +24,9 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import is_node_name, is_ticket_name, is_unit_name, node_name, prefix_length_hint
 from synod.base.usec import USEC_PER_SEC, Usec, parse_span
 from synod.cli.common.client import query
+from synod.early.paths import root_directory
 from synod.early.unit_names import UNIT_TYPES
+from synod.early.unit_search import SEARCH_PATH
 
 if TYPE_CHECKING:
     ParamType = click.ParamType[Any, Any]
@@ -71,17 +75,16 @@ class Unit(ParamType):
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """Return the full name; for an alias, the unit's own name."""
-        from synod.config.dropins import has_own_file, scan  # verbs without a unit start faster without it
-        from synod.host.paths import Paths
-
         unit = value if value.rpartition(".")[2] in UNIT_TYPES else f"{value}.service"
         if not is_unit_name(unit):
             self.fail(f"'{value[:80]}' is not a unit name{prefix_length_hint(value)}", param, ctx)
         _note_given(ctx, unit, is_unit=True)
-        root = Paths.from_environment().root
-        if has_own_file(root, unit):
+        if has_own_file(root_directory(), unit):
             return unit
-        index = scan(root)
+        from synod.config.dropins import scan  # most commands start faster without it, and without pathlib
+        from synod.host.paths import Paths
+
+        index = scan(Paths.from_environment().root)
         return index.resolve(unit) if self._is_local else index.cluster_name(unit)
 
     def shell_complete(
@@ -182,6 +185,14 @@ class Span(ParamType):
         if not self._shortest <= span <= TIMEOUT_MAX:
             self.fail(f"'{value}' is not a time span above 0 and up to 4 weeks", param, ctx)
         return span
+
+
+def has_own_file(root: str, name: str) -> bool:
+    """Return whether a regular file defines this name, so that it is no alias. Much faster than an index."""
+    for directory in SEARCH_PATH:
+        with suppress(OSError):
+            return stat.S_ISREG(os.lstat(f"{root}/{directory}/{name}").st_mode)
+    return False
 
 
 def _note_given(ctx: click.Context | None, name: str, *, is_unit: bool) -> None:
