@@ -22,6 +22,7 @@ import dataclasses
 import types as python_types
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
+from functools import cache
 from itertools import takewhile
 from operator import attrgetter
 from typing import Final, NewType, NoReturn, Union, get_args, get_origin, get_type_hints
@@ -297,13 +298,7 @@ def _by_type(converters: Mapping[type, _Convert]) -> _Convert:
     if len(converters) == 1:
         only, single = next(iter(converters.items()))
         if single is _identity:
-
-            def pass_through(value: object) -> object:
-                if type(value) is not only:
-                    return _widened(value, converters)
-                return value
-
-            return pass_through
+            return _pass_through(only)
 
         def convert_one(value: object) -> object:
             return single(value) if type(value) is only else _widened(value, converters)
@@ -315,6 +310,18 @@ def _by_type(converters: Mapping[type, _Convert]) -> _Convert:
         return _widened(value, converters) if converter is None else converter(value)
 
     return convert
+
+
+@cache  # thousands of fields have one of five types
+def _pass_through(only: type) -> _Convert:
+    converters = {only: _identity}
+
+    def pass_through(value: object) -> object:
+        if type(value) is not only:
+            return _widened(value, converters)
+        return value
+
+    return pass_through
 
 
 def _widened(value: object, converters: Mapping[type, _Convert]) -> object:
