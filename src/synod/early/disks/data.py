@@ -8,13 +8,14 @@ hangs is reported with its path, and delays the other units only once.
 
 import atexit
 import ctypes
+import gc
 import json
 import os
 import select
 import signal
 import socket
+import sys
 import time
-import traceback
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -40,6 +41,7 @@ _PR_SET_PDEATHSIG = 1
 
 def start(agent_socket: str) -> None:
     """Fork the process. It ends with its parent, and if it fails it ends its parent, which is restarted."""
+    gc.freeze()  # a collection would copy the pages that the processes share
     parent, (reader, writer) = os.getpid(), os.pipe()
     if child := os.fork():
         os.close(writer)
@@ -53,10 +55,15 @@ def start(agent_socket: str) -> None:
             found = looker.look(cast("DataOrders", reply)) if has_succeeded else []
             time.sleep(0 if has_succeeded else RETRY_SEC)
     except Exception:  # noqa: BLE001 (a forked process must not return into its parent's code)
-        traceback.print_exc()
+        _print_error()
         os.kill(parent, signal.SIGKILL)
     finally:
         os._exit(0)
+
+
+def _print_error() -> None:
+    """Print the current exception. The module traceback would take 2 MB."""
+    sys.excepthook(*sys.exc_info())  # type: ignore[arg-type]
 
 
 def _end(child: int, pipe: int) -> None:
@@ -150,6 +157,6 @@ def _serve(parent: socket.socket) -> None:
                 for order in reply["orders"]:
                     send(Look(order, processes.get(order["unit"], []), storage, send).run())
     except Exception:  # noqa: BLE001 (a forked process must not return into its parent's code)
-        traceback.print_exc()
+        _print_error()
     finally:
         os._exit(0)
