@@ -63,7 +63,7 @@ def start(agent_socket: str) -> None:
 
 def _print_error() -> None:
     """Print the current exception. The module traceback would take 2 MB."""
-    sys.excepthook(*sys.exc_info())  # type: ignore[arg-type]
+    sys.excepthook(*sys.exc_info())
 
 
 def _end(child: int, pipe: int) -> None:
