@@ -64,6 +64,8 @@ from synod.model.unit_state import RESTART_JOBS, bound_of, gate_of, hold_of, mir
 
 REPEAT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The interval at which an unanswered barrier is resent and the hold's timeout is extended."""
+REPEATS_MAX: Final = 50
+"""The most resends in that time. Each extension is a message to PID 1, which has all those stops to do."""
 EXTENSION_USEC: Final = Usec(10 * USEC_PER_SEC)
 """The timeout extension that a hold gets with each resend, while all awaited nodes are reachable."""
 CHILD_DELAY_USEC: Final = Usec(3500 * USEC_PER_MSEC)
@@ -226,7 +228,8 @@ class StopBarriers:
     def _send_requests(self, raised: _RaisedBarrier) -> None:
         """Send a barrier, and again after each REPEAT_USEC, because a stream reset loses messages."""
         again = partial(self._send_requests, raised)
-        self._view.timers.set((self, raised.unit), Usec(self._view.now + REPEAT_USEC), again)
+        delay = len(self._raised) // REPEATS_MAX * REPEAT_USEC
+        self._view.timers.set((self, raised.unit), Usec(self._view.now + REPEAT_USEC + delay), again)
         missing = self._missing(raised)
         for peer in missing:
             if peer == self._view.me:
@@ -235,7 +238,7 @@ class StopBarriers:
                 self._view.outbox.send(peer, _message_of(raised))
         is_waited_for = not raised.is_answered and bool(missing) and raised.client != NO_CLIENT
         if is_waited_for and all(map(self._view.is_reachable, missing)):
-            self._view.outbox.put(Extend(client=raised.client, span=EXTENSION_USEC))
+            self._view.outbox.put(Extend(client=raised.client, span=Usec(EXTENSION_USEC + 2 * delay)))
         return self._progress(raised)
 
     def _missing(self, raised: _RaisedBarrier) -> list[NodeName]:
