@@ -8,7 +8,7 @@ Nothing is saved for the next agent either. An agent that finds a unit of a grou
 
 A step advances only the groups that a change concerns: of their units or direct providers, of an offer, or
 of the time. A change of a node or of the contact with it concerns all groups. Any other change of a unit
-reaches them within RECHECK_USEC. Many groups are advanced in slices.
+reaches them within RECHECK_USEC. Many groups are advanced in slices, and rechecked less often.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -125,7 +125,8 @@ class FloatingUnits:
         """Follow a change of these units, and of their adopted annotations."""
         self.wake(units)
         if self._groups:  # whether a provider may still come up depends on distant units
-            self._view.after((self, "recheck"), RECHECK_USEC, lambda: self._mark(self._groups, times=1))
+            span = (1 + len(self._groups) // (2 * GROUPS_MAX)) * RECHECK_USEC
+            self._view.after((self, "recheck"), span, lambda: self._mark(self._groups, times=1))
         for unit in units:
             row = self._view.state.rows.get(unit)
             spec = row.spec if row is not None and row.is_floating and row.reports else None
