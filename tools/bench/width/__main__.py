@@ -10,6 +10,8 @@ import argparse
 import sys
 import time
 from collections.abc import Sequence
+from dataclasses import replace
+from itertools import filterfalse
 from typing import Final
 
 from bench.width.figures import Cost, Figures
@@ -103,7 +105,10 @@ def _run(testbed: Testbed, row: Row) -> Cost:
         if status:
             return Cost(wall=0, cpu=0, problem=problem)
         testbed.rest(0)
-    return testbed.measure(act, row.quiet_sec, is_harmless=row.until is None)
+    staying = [node for node in NODES if node != row.ends and cluster.lab.is_on(node)]
+    cost = testbed.measure(act, row.quiet_sec, is_harmless=row.until is None)
+    off = ", ".join(filterfalse(cluster.lab.is_on, staying))
+    return replace(cost, problem=f"{off} was switched off") if off else cost
 
 
 if __name__ == "__main__":

@@ -24,6 +24,8 @@ class Row:
     """A command on node1 that is not timed. Its output is ``$1`` of the action."""
     until: Callable[[Testbed], bool] | None = None
     """Whether the effect is complete. Without this, the row must end no service and no agent."""
+    ends: str = ""
+    """The node that it switches off. Any other must stay on."""
     status: int = 0
     """An exit status that is right, besides 0."""
     quiet_sec: float = 0.0
@@ -169,7 +171,7 @@ STAGES: Final = (
         Row("agent_restart", "systemctl restart synod", node="node2", until=_WHOLE, quiet_sec=FILES_SEC),
     )),
     Stage("failover", (
-        Row("failover", lambda bed: bed.cluster.cut_power("node3"), until=_UP, quiet_sec=5),
+        Row("failover", lambda bed: bed.cluster.cut_power("node3"), ends="node3", until=_UP, quiet_sec=5),
         Row("boot", lambda bed: bed.cluster.power_on(["node3"]), until=_WHOLE, quiet_sec=FILES_SEC),
     )),
     Stage("members", (
@@ -177,7 +179,7 @@ STAGES: Final = (
         Row("set_role", f"synodctl set-role {SPARE} satellite"),
         Row("leave", "synodctl leave --yes", node=SPARE, until=_UP, quiet_sec=2),
         Row("remove", f"synodctl remove {SPARE}"),
-        Row("fence", "synodctl fence --yes node3", until=_UP, quiet_sec=5),
+        Row("fence", "synodctl fence --yes node3", ends="node3", until=_UP, quiet_sec=5),
     )),
     Stage("stop", (
         Row("stop_all", f"synodctl stop {_EVERY}", until=Testbed.is_down, quiet_sec=2),
