@@ -178,6 +178,19 @@ async def test_a_stalled_loop_does_not_take_its_own_sleep_for_its_peers_silence(
     assert not any(line.startswith("lost") for line in (*a.log.lines, *b.log.lines))
 
 
+async def test_heartbeats_leave_during_a_long_turn(cluster: Cluster) -> None:
+    a, b = await cluster.pair()
+    (connection,) = b.pool._connections(NodeName("a"))
+    arrived = []
+    with connection._transport.get_extra_info("socket").dup() as theirs:
+        for _ in range(5):
+            asyncio.get_running_loop().clock.advance(0.15)
+            a.pool.keep_alive()
+            with contextlib.suppress(BlockingIOError):
+                arrived.append(len(theirs.recv(1 << 16, socket.MSG_PEEK | socket.MSG_DONTWAIT)))
+    assert len(set(arrived)) >= 4
+
+
 async def test_a_restarted_peer_is_lost_and_connected_again_whichever_side_it_is(cluster: Cluster) -> None:
     for name, other in (("a", "b"), ("b", "a")):
         one = Cluster()

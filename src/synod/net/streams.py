@@ -539,6 +539,11 @@ class StreamPool:
             for other in [one for one in stream.connections.values() if stream.is_behind(one)]:
                 other.close("earlier frames were lost on another link")
 
+    def keep_alive(self) -> None:
+        """Send overdue heartbeats. Call this between pieces of work that may fill a turn of the loop."""
+        self.heartbeats.catch_up()
+        self._idle_heartbeats.catch_up()
+
     def _timer_of(self, connection: Connection) -> HeartbeatTimer:
         return self._idle_heartbeats if connection.is_idle and connection.is_peer_idle else self.heartbeats
 

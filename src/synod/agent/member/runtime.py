@@ -179,7 +179,7 @@ class RunningMember:
             self.keys.notice,
         ]
         self.observe(self._notice)
-        self._host.observers.append(self._notify)
+        self._host.observers += (self._streams.pool.keep_alive, self._notify)
         self._tasks: list[asyncio.Task[None]] = []
 
     @cached_property

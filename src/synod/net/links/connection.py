@@ -151,6 +151,11 @@ class Connection(asyncio.Protocol):
     def _send_heartbeat(self) -> None:
         self.send(encode_frame(CONTROL, _IDLE_HEARTBEAT if self.is_idle else _HEARTBEAT))
 
+    def keep_alive(self, usual_usec: Usec) -> None:
+        """Send a heartbeat if one is due. Unlike check(), this does not judge the peer."""
+        if self.is_confirmed and self._now() - self._sent > NEARLY * self._intervals(usual_usec)[0]:
+            self._send_heartbeat()
+
     def _intervals(self, usual_usec: Usec) -> tuple[float, float]:
         """Return the heartbeat intervals of this end and of the peer, in seconds."""
         usual, idle = usual_usec / USEC_PER_SEC, self._settings.idle_heartbeat_usec / USEC_PER_SEC

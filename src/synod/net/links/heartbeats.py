@@ -22,6 +22,7 @@ class HeartbeatTimer:
         self._connections: dict[Connection, None] = {}
         self._timer: asyncio.Handle | None = None
         self._due = self._may_check_at = math.inf
+        self._caught_up_at = -math.inf
 
     def add(self, connection: Connection) -> None:
         """Check a connection from now on, or take note that it may need a check sooner."""
@@ -37,6 +38,14 @@ class HeartbeatTimer:
         if now >= self._may_check_at:
             self.cancel()
             self._timer, self._due = asyncio.get_running_loop().call_soon(self.check), now
+
+    def catch_up(self) -> None:
+        """Send the heartbeats of a check that is late, because a turn of the loop is still going on."""
+        now = asyncio.get_running_loop().time()
+        if now >= max(self._due, self._caught_up_at) + self._pause:
+            self._caught_up_at = now
+            for connection in tuple(self._connections):
+                connection.keep_alive(self.interval_usec)
 
     def cancel(self) -> None:
         """Cancel the next check."""
