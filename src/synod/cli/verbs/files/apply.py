@@ -81,14 +81,13 @@ def apply_everywhere(
     if problem := change_problem(contents):
         raise UsageError(problem)
     with checks.unit_files(files) as units:
-        warnings = _lint(session, units)
+        warnings = [*_lint(session, units), *checks.load(units)]
         found = propose(session, contents, units)
         found.require_within_limits()
-        changed = _to_distribute(found)
-        warnings += checks.load(units if changed else ())
         warnings += checks.unknown_nodes(units, found.state.nodes)
     require_administrator(found)
     require_gates_kept(found)
+    changed = _to_distribute(found)
     is_new = any(found.state.files.contents.get(name) != data for name, data in contents.items())
     conflicts = list(found.extra_instances())
     if changed:

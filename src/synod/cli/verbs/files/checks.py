@@ -180,8 +180,6 @@ def load(files: Sequence[Path], paths: Paths | None = None) -> list[str]:
 
     The exit status of systemd-analyze is not used: it also fails for a program that only other nodes have.
     """
-    if not files:
-        return []
     root = (paths or Paths.from_environment()).root
     stems = {subject(path).replace("@.", f"@{SAMPLE_INSTANCE}."): path for path in files}
     units = [name for name in stems if not is_prefix_name(name)]
